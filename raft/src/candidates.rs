@@ -67,7 +67,7 @@ impl Candidates {
         others.filter(|(_, response)| response.is_none()).map(|(id, _)| *id).collect()
     }
 
-    pub fn note_response(&self, voter: u64, response: &VoteResponse<Types>) {
+    pub(crate) fn note_response(&self, voter: u64, response: &VoteResponse<Types>) {
         let elected_term = if response.vote.committed { response.vote.leader_id.term } else { 0 };
         if let Some(known) = self.0.lock().started.as_mut().and_then(|started| started.others.get_mut(&voter))
         {
@@ -88,7 +88,7 @@ impl Candidates {
 
     /// The leader of `term` has called this entry committed. If the entry is of its own term, all earlier ones are
     /// committed too.
-    pub fn note_committed(&self, term: u64, entry: Option<LogId>) {
+    pub(crate) fn note_committed(&self, term: u64, entry: Option<LogId>) {
         let mut state = self.0.lock();
         state.committed = state.committed.max(entry);
         if entry.is_some_and(|entry| entry.leader_id.term == term) {
@@ -98,7 +98,7 @@ impl Candidates {
 
     /// Whether a log that matches that of the leader of `term` up to `last` has all committed entries. A leader knows
     /// them only once it has committed an entry of its own term.
-    pub fn has_all_committed(&self, term: u64, last: Option<LogId>) -> bool {
+    pub(crate) fn has_all_committed(&self, term: u64, last: Option<LogId>) -> bool {
         let committed = self.0.lock().committed;
         last >= committed && committed.is_some_and(|entry| entry.leader_id.term == term)
     }
@@ -117,7 +117,7 @@ impl Candidates {
     }
 
     /// Whether the candidate has all entries that may be committed, as far as this member knows.
-    pub fn is_up_to_date(&self, candidate: &VoteRequest<Types>) -> bool {
+    pub(crate) fn is_up_to_date(&self, candidate: &VoteRequest<Types>) -> bool {
         let state = self.0.lock();
         let last = candidate.last_log_id;
         let id = candidate.vote.leader_id;

@@ -48,11 +48,11 @@ impl ForcedElections {
     }
 
     /// An election in the next term would help, because no candidate has won.
-    pub fn report_split_vote(&self) {
+    pub(crate) fn report_split_vote(&self) {
         self.0.split_vote.notify_one();
     }
 
-    pub async fn split_vote(&self) {
+    pub(crate) async fn split_vote(&self) {
         self.0.split_vote.notified().await;
     }
 

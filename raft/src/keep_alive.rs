@@ -31,7 +31,7 @@ pub(crate) struct KeepAlive {
 impl KeepAlive {
     /// `None` if a heartbeat is needed. Keep-alives follow only recent responses to openraft's own requests: so they
     /// end if openraft hangs, or hands over the leadership.
-    pub fn instead_of_heartbeat(
+    pub(crate) fn instead_of_heartbeat(
         raft: &Raft,
         network: &PeerNetwork,
         settings: &QuorumSettings,

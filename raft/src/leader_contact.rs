@@ -50,7 +50,7 @@ impl LeaderContact {
     }
 
     /// A leader that restarts never leads the same term again, so equal ids mean the same process.
-    pub fn note_request(&mut self, leader: LeaderId) {
+    pub(crate) fn note_request(&mut self, leader: LeaderId) {
         let now = Instant::now();
         let was_listening = self.cut_off.is_none() && now - self.heard_any <= self.base;
         let gap = (self.leader == Some(leader) && was_listening).then(|| now - self.last_request);
@@ -60,12 +60,12 @@ impl LeaderContact {
     }
 
     /// The leader has responded to a query that began at `asked`.
-    pub fn note_response(&mut self, asked: Instant) {
+    pub(crate) fn note_response(&mut self, asked: Instant) {
         self.has_responded |= asked >= self.last_request;
     }
 
     /// Notes the outcome of a query that began at `asked`.
-    pub fn note_query(&mut self, asked: Instant, reception: Reception) {
+    pub(crate) fn note_query(&mut self, asked: Instant, reception: Reception) {
         let now = Instant::now();
         match reception {
             _ if asked < self.last_request => {}

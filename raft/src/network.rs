@@ -121,7 +121,7 @@ impl PeerNetwork {
     }
 
     /// After a start: asks the other voters for the ends of their logs, which are in the response to a pre-vote.
-    pub async fn query_voters(mut self, member: u64, membership: Membership, pause: Duration) {
+    pub(crate) async fn query_voters(mut self, member: u64, membership: Membership, pause: Duration) {
         loop {
             let unanswered = self.candidates.unanswered();
             let mut asked = Vec::new();
@@ -139,7 +139,7 @@ impl PeerNetwork {
     }
 
     /// Whether `count` of these members miss the leader too, and whether this member hears as many.
-    pub async fn miss_leader(
+    pub(crate) async fn miss_leader(
         self,
         member: u64,
         others: Vec<(u64, String)>,
@@ -174,7 +174,7 @@ impl PeerNetwork {
     ///
     /// Followers call each other only while they miss the leader, often during a stall. So they measure a voter that
     /// seems far again: its false distance would hide the next stall.
-    pub async fn measure_round_trips(
+    pub(crate) async fn measure_round_trips(
         mut self,
         mut status: watch::Receiver<QuorumStatus>,
         heartbeats: LeaderHeartbeats,

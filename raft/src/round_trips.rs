@@ -43,7 +43,7 @@ impl RoundTrips {
     }
 
     /// The same for a request that measures the round trip, which may have grown.
-    pub fn probe_timeout(&self, member: u64, limit: Duration) -> Duration {
+    pub(crate) fn probe_timeout(&self, member: u64, limit: Duration) -> Duration {
         let extra = self.0.lock().get(&member).map_or(Duration::ZERO, |known| known.extra);
         self.timeout(member, limit) + extra
     }
@@ -66,7 +66,7 @@ impl RoundTrips {
     }
 
     /// Whether `member` was measured, and is clearly farther away than `other`.
-    pub fn seems_farther(&self, member: u64, other: u64) -> bool {
+    pub(crate) fn seems_farther(&self, member: u64, other: u64) -> bool {
         let limit = self.distance(other) + OUTLIER / 10;
         self.0.lock().get(&member).is_some_and(|known| known.shortest > limit)
     }
@@ -93,7 +93,7 @@ impl RoundTrips {
         *known = RoundTrip { estimate, shortest, responded: known.responded, ..RoundTrip::default() };
     }
 
-    pub fn note_response(&self, member: u64) {
+    pub(crate) fn note_response(&self, member: u64) {
         self.0.lock().entry(member).or_default().responded = Some(Instant::now());
     }
 
@@ -105,13 +105,13 @@ impl RoundTrips {
     }
 
     /// Notes the time until the response to a heartbeat; `None` without a response.
-    pub fn note_heartbeat(&self, member: u64, time: Option<Duration>) {
+    pub(crate) fn note_heartbeat(&self, member: u64, time: Option<Duration>) {
         self.0.lock().entry(member).or_default().heartbeat = time;
     }
 
     /// Takes the last heartbeat as a measurement, unless it was slower than expected: it may have waited for a disk.
     /// Returns whether it was taken.
-    pub fn confirm_by_heartbeat(&self, member: u64) -> bool {
+    pub(crate) fn confirm_by_heartbeat(&self, member: u64) -> bool {
         let known = self.0.lock().get(&member).copied().unwrap_or_default();
         let is_expected =
             |time: &Duration| known.estimate.is_some_and(|estimate| *time <= estimate + TOLERANCE);

@@ -86,7 +86,7 @@ impl Store {
     }
 
     /// Deletes the guard, once the appended entries are durable.
-    pub async fn finish_repair(&self) -> io::Result<()> {
+    pub(crate) async fn finish_repair(&self) -> io::Result<()> {
         let removed = self.with_wal(|wal| Ok(remove_durably(&*wal.disk, &wal.dir.join(REPAIR_GUARD))));
         if let Err(e) = removed.await?
             && e.kind() != io::ErrorKind::NotFound
@@ -100,7 +100,7 @@ impl Store {
     }
 
     /// Records whether a damaged log could be fetched from another voter.
-    pub fn note_voters(&self, has_other_voters: bool) {
+    pub(crate) fn note_voters(&self, has_other_voters: bool) {
         self.shared.writer.submit(WalJob::Run(Box::new(move |wal: &mut Wal| {
             let mark = Mark { has_other_voters, ..wal.mark.newest.mark };
             wal.mark.write(mark)
@@ -124,7 +124,7 @@ impl Store {
 
     /// Whether a leader of `term` with these `ids` and `entries` in its log lacks a committed entry of this member. A
     /// leader that does not know the commit point yet has all of them.
-    pub fn is_contradicted_by(
+    pub(crate) fn is_contradicted_by(
         &self,
         term: u64,
         mut ids: impl Iterator<Item = LogId>,
@@ -136,24 +136,24 @@ impl Store {
     }
 
     /// Has the next start set this log aside.
-    pub async fn mark_diverged(&self) -> io::Result<()> {
+    pub(crate) async fn mark_diverged(&self) -> io::Result<()> {
         self.with_wal(|wal| replace_file(&*wal.disk, &wal.dir.join(DIVERGED), b"")).await
     }
 
     /// Approximate bytes of the entries behind the newest snapshot.
-    pub fn bytes_since_snapshot(&self) -> u64 {
+    pub(crate) fn bytes_since_snapshot(&self) -> u64 {
         self.shared.bytes_since_snapshot.load(Ordering::Relaxed)
     }
 
     /// Called after a snapshot up to `index`.
-    pub fn note_snapshot(&self, index: u64) {
+    pub(crate) fn note_snapshot(&self, index: u64) {
         let state = self.shared.state.lock();
         let rest = state.entries.range(index + 1..).map(|(_, entry)| weight(entry)).sum();
         self.shared.bytes_since_snapshot.store(rest, Ordering::Relaxed);
     }
 
     /// The highest index to purge, so that at most `limit` bytes of entries remain.
-    pub fn purge_point(&self, limit: u64) -> Option<u64> {
+    pub(crate) fn purge_point(&self, limit: u64) -> Option<u64> {
         self.shared.state.lock().purge_point(limit)
     }
 

@@ -99,7 +99,7 @@ pub struct Authorized(());
 
 impl Authorized {
     /// For a list, from which the handler removes what the client may not see.
-    pub fn for_filtered_list() -> Authorized {
+    pub(crate) fn for_filtered_list() -> Authorized {
         Authorized(())
     }
 }
@@ -228,7 +228,7 @@ impl<N: ServingNode> Context<N> {
     }
 
     /// Splits names of groups into those on which the client may perform the operation, and others.
-    pub fn authorize_groups(
+    pub(crate) fn authorize_groups(
         &self,
         operation: Operation,
         names: Vec<String>,
@@ -240,7 +240,7 @@ impl<N: ServingNode> Context<N> {
     }
 
     /// Whether the client may perform the operation on at least one topic.
-    pub fn may_on_any_topic(&self, operation: Operation) -> bool {
+    pub(crate) fn may_on_any_topic(&self, operation: Operation) -> bool {
         let node = self.node.controller();
         let image = node.metadata.image();
         let client = &self.peer;

@@ -181,7 +181,7 @@ impl ControllerContext {
 
     /// Whether a client may send private requests to the listeners for clients: the node is only a broker, and the
     /// client is another node. Controllers have listeners of their own for them.
-    pub fn is_peer(&self, client: &ClientInfo) -> bool {
+    pub(crate) fn is_peer(&self, client: &ClientInfo) -> bool {
         !self.config.roles.controller && self.is_broker(client)
     }
 
@@ -319,7 +319,7 @@ impl Context {
     }
 
     /// Like [`Context::topic`], without the reason if there is none. No denial is logged.
-    pub fn permitted_topic<'a>(
+    pub(crate) fn permitted_topic<'a>(
         &self,
         image: &'a MetadataImage,
         key: &TopicKey,
@@ -333,7 +333,11 @@ impl Context {
     }
 
     /// The topic that a client named, for a hint beside the response.
-    pub fn visible_topic<'a>(&self, image: &'a MetadataImage, key: &TopicKey) -> Option<&'a Arc<TopicImage>> {
+    pub(crate) fn visible_topic<'a>(
+        &self,
+        image: &'a MetadataImage,
+        key: &TopicKey,
+    ) -> Option<&'a Arc<TopicImage>> {
         self.permitted_topic(image, key, Operation::Describe)
     }
 

@@ -43,7 +43,9 @@ impl<T: Send + 'static> ApiReply<T> {
     }
 
     /// Like [`ApiReply::of`]. `None` closes a connection that the producer has replaced.
-    pub async fn unless_replaced(work: impl Future<Output = Option<T>> + Send + 'static) -> ApiReply<T> {
+    pub(crate) async fn unless_replaced(
+        work: impl Future<Output = Option<T>> + Send + 'static,
+    ) -> ApiReply<T> {
         match ApiReply::of(work).await {
             ApiReply::Now(Some(response)) => ApiReply::Now(response),
             ApiReply::Later(work) => ApiReply::LaterOrClose(work),

@@ -205,7 +205,7 @@ impl Route {
     }
 
     /// Whether controllers serve the API on their own listeners.
-    pub fn is_on_controllers(&self) -> bool {
+    pub(crate) fn is_on_controllers(&self) -> bool {
         matches!(self.handler, Handler::AnyNode(_))
     }
 }
@@ -216,7 +216,7 @@ pub(super) fn route(key: i16) -> Option<&'static Route> {
 
 /// Serves the most frequent requests in their usual form, without decoding them into messages. `None` if the request is
 /// left to [`serve`]; it has had no effect then.
-pub fn serve_usual(
+pub(crate) fn serve_usual(
     node: &Arc<BrokerContext>,
     peer: &Arc<ClientInfo>,
     frame: &RequestFrame,
@@ -321,7 +321,7 @@ pub(super) mod tests {
     }
 
     /// Compares the section that the test `the_protocol_page_lists_the_NAME` writes with `table`.
-    pub fn check_protocol_page(name: &str, table: &str) {
+    pub(crate) fn check_protocol_page(name: &str, table: &str) {
         let command = format!("DRAVE_BLESS=1 cargo test --lib the_protocol_page_lists_the_{name}");
         let (begin, end) =
             (format!("<!-- {name}: written by `{command}` -->\n"), format!("<!-- /{name} -->"));

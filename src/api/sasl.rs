@@ -100,7 +100,7 @@ impl Api<Node> for SaslAuthenticateRequest {
 }
 
 /// Serves a token without a request header. The response has none either, and a failed login gets no response.
-pub async fn serve_bare_token(cx: Context<Node>, token: Bytes) -> Outgoing {
+pub(crate) async fn serve_bare_token(cx: Context<Node>, token: Bytes) -> Outgoing {
     match respond(&cx, &token).await {
         LoginStep::Done { .. } if cx.peer.login.as_ref().is_some_and(|login| login.is_by_kerberos()) => {
             Outgoing::Nothing
@@ -187,7 +187,7 @@ pub async fn log_in(cx: &Context<Node>, user: String, password: Secret) -> bool 
 }
 
 /// Logs in a client of the schema registry by its OAuth token (RFC 7628).
-pub fn log_in_by_token(cx: &Context<Node>, token: &str) -> bool {
+pub(crate) fn log_in_by_token(cx: &Context<Node>, token: &str) -> bool {
     let choice = cx.peer.login.as_ref().map(|login| login.begin(Mechanism::OauthBearer.name(), false));
     choice == Some(MechanismChoice::Accepted)
         && matches!(
@@ -218,7 +218,7 @@ fn exchange(cx: &Context<Node>, credentials: NodeLogin) -> bool {
 }
 
 /// Slows down clients that try passwords.
-pub async fn delay_refusal(cx: &Context<Node>) {
+pub(crate) async fn delay_refusal(cx: &Context<Node>) {
     let delay = cx.node.config.security.logins.failure_delay_ms;
     sleep(millis(delay)).await;
 }

@@ -80,7 +80,7 @@ impl Default for TelemetryQueue {
 
 impl TelemetryQueue {
     /// The receiving side, for the only task that forwards metrics.
-    pub fn take_receiver(&self) -> Option<TelemetryReceiver> {
+    pub(crate) fn take_receiver(&self) -> Option<TelemetryReceiver> {
         self.receiver.lock().take()
     }
 

@@ -25,7 +25,7 @@ const USER: &str = "User";
 const REQUESTER_SINCE: i16 = 3;
 
 /// The account of a SCRAM login.
-pub fn scram_account<N: ServingNode>(
+pub(crate) fn scram_account<N: ServingNode>(
     cx: &Context<N>,
     image: &MetadataImage,
     ScramLogin { name, hash, is_token }: ScramLogin<'_>,

@@ -138,7 +138,7 @@ impl BrokerComponents {
         self.failures.clone()
     }
 
-    pub async fn all_dirs_failed(&self) {
+    pub(crate) async fn all_dirs_failed(&self) {
         let all = self.dirs.all().len();
         if self.failures.clone().wait_for(|failed| *failed >= all).await.is_err() {
             std::future::pending::<()>().await;
@@ -195,7 +195,7 @@ fn memory_budget(config: &BrokerConfig) -> usize {
     }
 }
 
-pub fn server_settings(config: &BrokerConfig) -> ConnectionSettings {
+pub(crate) fn server_settings(config: &BrokerConfig) -> ConnectionSettings {
     let sockets = &config.sockets;
     ConnectionSettings {
         max_request_bytes: sockets.request_max_bytes,
@@ -248,7 +248,7 @@ impl BrokerComponents {
     }
 
     /// The task that proposes ISR changes for the partitions that this broker leads.
-    pub fn isr_keeper(
+    pub(crate) fn isr_keeper(
         &self,
         metadata: Metadata,
         epoch: BrokerEpoch,
@@ -272,7 +272,7 @@ impl BrokerComponents {
     }
 
     /// The task that repairs damaged replicas.
-    pub fn repairer(&self, metadata: Metadata, broker_epoch: BrokerEpoch) -> RepairContext {
+    pub(crate) fn repairer(&self, metadata: Metadata, broker_epoch: BrokerEpoch) -> RepairContext {
         let listener = self.config.inter_broker_listener_name.clone();
         RepairContext {
             me: self.config.node_id,
@@ -285,7 +285,7 @@ impl BrokerComponents {
     }
 
     /// The context of the request handlers that need no broker.
-    pub fn controller_context(&self, metadata: Metadata, quorum: QuorumAdmin) -> ControllerContext {
+    pub(crate) fn controller_context(&self, metadata: Metadata, quorum: QuorumAdmin) -> ControllerContext {
         let (quotas, security) = (self.client_quotas.clone(), self.security.clone());
         let context = ControllerContext::new(self.config.clone(), metadata, quorum, quotas, security);
         ControllerContext { descriptors: self.descriptors.clone(), ..context }

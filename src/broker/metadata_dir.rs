@@ -63,14 +63,14 @@ fn lock_one(disk: &dyn Disk, dir: &Path) -> Result<Box<dyn Send + Sync>, Metadat
 }
 
 /// Fails if the member id is damaged or lost. Must precede the functions that take a missing id for a new node.
-pub fn verify_member_id(components: &BrokerComponents) -> Result<(), MetadataRuntimeError> {
+pub(crate) fn verify_member_id(components: &BrokerComponents) -> Result<(), MetadataRuntimeError> {
     let dir = components.config.metadata_log_dir.join(METADATA_DIR);
     let Some(found) = check_member_id(&*components.env.disk, &dir)? else { return Ok(()) };
     Err(MetadataRuntimeError::Failed(format!("{}: {}", dir.join(found.file).display(), found.cause)))
 }
 
 /// Whether 0.3.0 or an earlier release created this node. Marks a new node, so it must precede [`member_id`].
-pub fn is_from_earlier_release(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+pub(crate) fn is_from_earlier_release(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     let marker = dir.join(STRICT_SETTINGS);
     if read_text(disk, &dir.join(MEMBER_ID))?.is_none() {
         replace_file(disk, &marker, b"true\n")?;
@@ -131,7 +131,10 @@ pub fn directory_id(components: &BrokerComponents) -> Result<Uuid, MetadataRunti
 }
 
 /// Adds the cluster id to `meta.properties`, where Kafka's tools read it.
-pub fn write_cluster_id(components: &BrokerComponents, cluster_id: &str) -> Result<(), MetadataRuntimeError> {
+pub(crate) fn write_cluster_id(
+    components: &BrokerComponents,
+    cluster_id: &str,
+) -> Result<(), MetadataRuntimeError> {
     match properties(components)? {
         Some(known) if known.cluster_id.is_none() => {
             let cluster_id = Some(cluster_id.to_owned());
@@ -144,7 +147,7 @@ pub fn write_cluster_id(components: &BrokerComponents, cluster_id: &str) -> Resu
 }
 
 /// Protects each `meta.properties` that Kafka or an earlier release wrote. A full disk must not prevent the start.
-pub fn add_checksums(components: &BrokerComponents) {
+pub(crate) fn add_checksums(components: &BrokerComponents) {
     let log_dirs = components.dirs.all().iter().filter(|dir| dir.is_online()).map(|dir| dir.path());
     for dir in log_dirs.chain([&*components.config.metadata_log_dir]) {
         if let Err(error) = MetaProperties::add_checksum(&*components.env.disk, dir) {

@@ -76,7 +76,7 @@ impl MetadataRuntime {
         }
     }
 
-    pub fn handles(&self) -> &MetadataHandles {
+    pub(crate) fn handles(&self) -> &MetadataHandles {
         &self.handles
     }
 

@@ -164,7 +164,9 @@ fn named_listener(config: &BrokerConfig, name: &str, own_host: &str) -> Option<(
 }
 
 /// The cluster id in the directories of this node.
-pub fn known_cluster_id(components: &BrokerComponents) -> Result<Option<String>, MetadataRuntimeError> {
+pub(crate) fn known_cluster_id(
+    components: &BrokerComponents,
+) -> Result<Option<String>, MetadataRuntimeError> {
     let in_metadata_dir = metadata_dir::properties(components)?.and_then(|known| known.cluster_id);
     Ok(components.dirs.cluster_id().or(in_metadata_dir))
 }

@@ -171,7 +171,7 @@ impl RegisteredBroker {
         self.registration
     }
 
-    pub fn close_coordinators(&self) {
+    pub(crate) fn close_coordinators(&self) {
         self.context.services.close_coordinators();
     }
 

@@ -98,7 +98,7 @@ async fn fence_predecessor(
 }
 
 /// `command` must be idempotent.
-pub async fn submit_until_decided<C: Command>(
+pub(crate) async fn submit_until_decided<C: Command>(
     metadata: &Metadata,
     command: C,
 ) -> Result<C::Answer, ErrorCode> {

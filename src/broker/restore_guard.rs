@@ -43,7 +43,7 @@ impl RestoreGuard {
     }
 
     /// A backup can have entries that the quorum has given up long ago.
-    pub fn knows_of_lost_entries(&self) -> bool {
+    pub(crate) fn knows_of_lost_entries(&self) -> bool {
         self.has_lost_entries && !self.is_restored()
     }
 
@@ -52,7 +52,7 @@ impl RestoreGuard {
     }
 
     /// The condition for the election of a controller, as text for the log.
-    pub fn election_requirement(&self, is_repairing: bool) -> String {
+    pub(crate) fn election_requirement(&self, is_repairing: bool) -> String {
         let dir = self.path.parent().and_then(Path::parent).unwrap_or(&self.path).display();
         if is_repairing {
             return format!(
@@ -108,13 +108,13 @@ impl CopyMarker {
         Ok(CopyMarker { copied_through: read_text(&*disk, &path)?.map(parse), disk, path, is_lifted })
     }
 
-    pub fn may_have_moved(&self) -> bool {
+    pub(crate) fn may_have_moved(&self) -> bool {
         self.copied_through.is_some() || self.is_lifted
     }
 
     /// Keeps the marker for as long as `copy` restricts this node's calls. Must precede the node's first response
     /// from a metadata log.
-    pub fn keep_during(self, copy: RestoredCopy, quorum: Quorum) -> io::Result<()> {
+    pub(crate) fn keep_during(self, copy: RestoredCopy, quorum: Quorum) -> io::Result<()> {
         let CopyMarker { disk, path, mut copied_through, is_lifted } = self;
         if copy.has_moved(&quorum) {
             let index = quorum.last_index().unwrap_or(0);

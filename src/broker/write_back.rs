@@ -31,7 +31,9 @@ const SYNC_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const FLUSH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Pairs each directory with the write-back of its file system.
-pub fn by_disk(dirs: impl Iterator<Item = PathBuf>) -> impl Iterator<Item = (PathBuf, Arc<WriteBack>)> {
+pub(crate) fn by_disk(
+    dirs: impl Iterator<Item = PathBuf>,
+) -> impl Iterator<Item = (PathBuf, Arc<WriteBack>)> {
     let mut known = HashMap::<u64, Arc<WriteBack>>::new();
     let new = || Arc::new(WriteBack::with_chunk(seam::write_back_chunk()));
     dirs.map(move |dir| {

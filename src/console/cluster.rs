@@ -88,7 +88,7 @@ pub fn name(node: &BrokerContext, listener: &str) -> ClusterName {
 }
 
 /// Whether the page still shows the cluster to which its tunnel led earlier. Another tab can have renewed its cookie.
-pub fn is_for_another(node: &BrokerContext, headers: &HeaderMap) -> bool {
+pub(crate) fn is_for_another(node: &BrokerContext, headers: &HeaderMap) -> bool {
     headers
         .get("drave-cluster-id")
         .is_some_and(|id| id.to_str().ok() != node.metadata.image().cluster_id.as_deref())

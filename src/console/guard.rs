@@ -6,7 +6,7 @@ use hyper::{HeaderMap, Uri};
 use std::net::IpAddr;
 
 /// Whether the console can be opened from an address.
-pub fn check_machine(access: ConsoleAccess, remote: IpAddr) -> Result<(), ConsoleError> {
+pub(crate) fn check_machine(access: ConsoleAccess, remote: IpAddr) -> Result<(), ConsoleError> {
     match access {
         ConsoleAccess::None => Err(ConsoleError::Disabled),
         ConsoleAccess::Local if !remote.is_loopback() => Err(ConsoleError::OtherMachine),

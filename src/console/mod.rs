@@ -130,7 +130,7 @@ impl Console {
         })))
     }
 
-    pub fn add_routes(&self, routes: &mut HttpRoutes) {
+    pub(crate) fn add_routes(&self, routes: &mut HttpRoutes) {
         let console = self.clone();
         let prefix = &self.0.remote.path_prefix.0;
         let root = format!("{prefix}/");

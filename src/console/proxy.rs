@@ -24,7 +24,7 @@ pub fn forwarded(
 }
 
 /// Logs a login through a proxy for which [`forwarded`] has found no browser.
-pub fn warn_if_ignored(peer: &Visitor, headers: &HeaderMap) {
+pub(crate) fn warn_if_ignored(peer: &Visitor, headers: &HeaderMap) {
     if headers.keys().any(|name| name == FORWARDED || name.as_str().starts_with("x-forwarded-")) {
         tracing::warn!(
             "{} appears to be a proxy, but its own address applies to host ACLs and drave.console.enable: add it \

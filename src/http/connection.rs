@@ -13,7 +13,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, timeout};
 
 /// A client must send the head of its first or next request within this time.
-pub const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For a request and its response, so that a client that does not read cannot occupy a connection.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Certificates are checked only in the handshake, so a connection must not outlive them for long.

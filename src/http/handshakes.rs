@@ -22,7 +22,7 @@ fn usual_tls(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
 }
 
 /// Beside passwords and tokens, also admits the clients of the first listener with mutual TLS and without SASL.
-pub fn tls_for_programs(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
+pub(crate) fn tls_for_programs(node: &Node) -> Option<(Arc<ServerTls>, &str)> {
     let (config, usual) = (&node.config, usual_tls(node));
     let listeners = &config.security.listeners;
     let is_mutual = |name: &str| listeners.get(name).and_then(client_auth) == Some(ClientAuth::Required);

@@ -180,7 +180,7 @@ impl UserListener {
 }
 
 impl LoginMethod {
-    pub fn for_visitor(config: &BrokerConfig, visitor: &Visitor) -> LoginMethod {
+    pub(crate) fn for_visitor(config: &BrokerConfig, visitor: &Visitor) -> LoginMethod {
         UserListener::of(config, visitor).method
     }
 

@@ -61,7 +61,10 @@ impl HttpServer {
     }
 
     /// Fails if any address of this setting is in use.
-    pub fn bind_all(setting: &'static str, addresses: &[HostPort]) -> Result<HttpServer, HttpBindError> {
+    pub(crate) fn bind_all(
+        setting: &'static str,
+        addresses: &[HostPort],
+    ) -> Result<HttpServer, HttpBindError> {
         let listeners =
             addresses.iter().map(|it| listen(it).map_err(|error| HttpBindError(setting, it.clone(), error)));
         Ok(HttpServer { listeners: listeners.collect::<Result<_, _>>()? })

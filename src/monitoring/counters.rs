@@ -195,7 +195,7 @@ impl Counters {
     }
 
     /// The share of the time in which each thread was idle.
-    pub fn idle_threads(&self) -> Vec<f64> {
+    pub(crate) fn idle_threads(&self) -> Vec<f64> {
         let idle = |(now, earlier): (&Duration, &Duration)| {
             let busy = now.saturating_sub(*earlier).as_secs_f64();
             if self.seconds() > 0.0 { (1.0 - busy / self.seconds()).clamp(0.0, 1.0) } else { 1.0 }

@@ -147,7 +147,7 @@ impl HostedPartition {
         })
     }
 
-    pub fn is_under_replicated(&self) -> bool {
+    pub(crate) fn is_under_replicated(&self) -> bool {
         self.image.isr.len() < self.image.settled_replicas().count()
     }
 
@@ -155,7 +155,7 @@ impl HostedPartition {
         self.image.isr.len() < self.min_insync
     }
 
-    pub fn is_at_min_isr(&self) -> bool {
+    pub(crate) fn is_at_min_isr(&self) -> bool {
         self.image.isr.len() == self.min_insync
     }
 }
@@ -274,11 +274,11 @@ impl Observation {
     }
 
     /// Calls `write` with each partition that this broker leads, and with its labels.
-    pub fn each_led(&self, write: impl FnMut(&HostedPartition, &[&str])) {
+    pub(crate) fn each_led(&self, write: impl FnMut(&HostedPartition, &[&str])) {
         self.each(self.led(), write);
     }
 
-    pub fn each_replica(&self, write: impl FnMut(&HostedPartition, &[&str])) {
+    pub(crate) fn each_replica(&self, write: impl FnMut(&HostedPartition, &[&str])) {
         self.each(self.partitions.iter(), write);
     }
 
@@ -298,7 +298,7 @@ impl Observation {
     }
 
     /// Calls `write` with each topic whose count is not 0.
-    pub fn each_topic(&self, count: TopicCount, mut write: impl FnMut(&str, Counted)) {
+    pub(crate) fn each_topic(&self, count: TopicCount, mut write: impl FnMut(&str, Counted)) {
         for topic in self.counters.now.topics.keys() {
             let of = |state: &CounterState| state.topics.get(topic).map_or(0, |counts| counts.get(count));
             let counted = self.counters.counted(of);
@@ -314,7 +314,11 @@ impl Observation {
     }
 
     /// Calls `write` with the name of each listener and one of its counts.
-    pub fn each_listener(&self, of: fn(&ConnectionTotals) -> u64, mut write: impl FnMut(&str, Counted)) {
+    pub(crate) fn each_listener(
+        &self,
+        of: fn(&ConnectionTotals) -> u64,
+        mut write: impl FnMut(&str, Counted),
+    ) {
         for group in self.counters.now.connections.keys() {
             let ConnectionGroup::Listener(name) = group else { continue };
             write(name, self.counters.counted(|state| state.connections.get(group).map_or(0, of)));

@@ -106,14 +106,14 @@ impl Iterator for Page {
 impl Samples<'_> {
     /// The items whose samples are due, for a list that clients can make as long as they like. The page calls the
     /// metric again for each further part.
-    pub fn part_of<'t, T>(&mut self, all: &'t [T]) -> &'t [T] {
+    pub(crate) fn part_of<'t, T>(&mut self, all: &'t [T]) -> &'t [T] {
         let mut parts = all.chunks(ITEMS_PER_PART);
         let part = parts.nth(self.part);
         self.is_last_part = parts.next().is_none();
         part.unwrap_or_default()
     }
 
-    pub fn gauge(&mut self, labels: &[&str], value: impl Display) {
+    pub(crate) fn gauge(&mut self, labels: &[&str], value: impl Display) {
         self.line("", "Value", labels, None, value);
     }
 

@@ -176,19 +176,19 @@ impl Services {
         }
     }
 
-    pub fn for_backups(&self) -> BackupServices<'_> {
+    pub(crate) fn for_backups(&self) -> BackupServices<'_> {
         let Services { broker, backups, tiering, steps, .. } = self;
         BackupServices { broker, backups, tiering, steps }
     }
 
     /// Fails pending requests, so that clients look for the next coordinator.
-    pub fn close_coordinators(&self) {
+    pub(crate) fn close_coordinators(&self) {
         self.groups.close();
         self.transactions.close();
         self.share_coordinator.close();
     }
 
-    pub fn cancel_leader_tasks(&self) {
+    pub(crate) fn cancel_leader_tasks(&self) {
         self.coordinator_tasks.cancel_all();
         self.scheduler.cancel_all();
     }

@@ -128,7 +128,7 @@ impl ObservedQueue {
 }
 
 /// Deletes the finished records of queues until the broker stops.
-pub async fn delete_finished_records(services: Arc<Services>) {
+pub(crate) async fn delete_finished_records(services: Arc<Services>) {
     let mut mistakes = BTreeMap::new();
     loop {
         let tick = services.broker.clock.next_tick(INTERVAL);

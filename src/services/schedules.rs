@@ -92,12 +92,12 @@ impl Scheduler {
         }
     }
 
-    pub fn topic_settings_changed(&self, topic: &TopicImage, image: &MetadataImage) {
+    pub(crate) fn topic_settings_changed(&self, topic: &TopicImage, image: &MetadataImage) {
         topic.partition_ids().for_each(|at| self.role_changed(at, image));
     }
 
     /// The settings of any resource may have changed.
-    pub fn settings_changed(&self, image: &MetadataImage) {
+    pub(crate) fn settings_changed(&self, image: &MetadataImage) {
         let mut partitions: Vec<_> = image.partitions_with(|own| schedule_target(own).is_some()).collect();
         partitions.extend(self.running.lock().keys());
         partitions.into_iter().for_each(|at| self.role_changed(at, image));

@@ -67,7 +67,7 @@ impl Tiering {
     }
 
     /// The reason why this broker cannot write to the store, unless it may still be transient.
-    pub fn store_failure(&self) -> Option<TierError> {
+    pub(crate) fn store_failure(&self) -> Option<TierError> {
         self.check_failure.lasting().or_else(|| self.announcement_failure.lasting()).map(|(error, _)| error)
     }
 

@@ -195,7 +195,7 @@ impl ClusterBackup {
     }
 
     /// Whether it lacks no record of the topic that it is meant to have, or of any topic.
-    pub fn is_complete_for(&self, name: Option<&str>) -> bool {
+    pub(crate) fn is_complete_for(&self, name: Option<&str>) -> bool {
         let is_current =
             |topic: &TopicBackup| topic.partitions.iter().all(|it| it.complete_until == Some(self.time));
         self.gaps.is_empty()
@@ -211,7 +211,7 @@ impl ClusterBackup {
     }
 
     /// `None` also for the backups of earlier releases, whose restores warn by the records that they find.
-    pub fn split_warning(&self) -> Option<String> {
+    pub(crate) fn split_warning(&self) -> Option<String> {
         let why = self.instant.as_ref()?.split_risk.as_ref()?;
         Some(format!("backup {} may split transactions, because {why}", self.number))
     }
@@ -248,7 +248,7 @@ impl ClusterBackup {
     }
 
     /// Omits the topics that are wholly erased. `erased_end` is like [`BackupErasure::end`].
-    pub fn kept_manifests(&self, erased_end: impl Fn(Uuid, u64) -> Offset) -> Vec<KeptManifest> {
+    pub(crate) fn kept_manifests(&self, erased_end: impl Fn(Uuid, u64) -> Offset) -> Vec<KeptManifest> {
         let kept = self.manifests().map(|(at, SavedManifest { manifest, pinned_for })| KeptManifest {
             at,
             manifest,
@@ -266,7 +266,7 @@ impl ClusterBackup {
     }
 
     /// The partitions are as in the `previous` backup. `all_topics` is like [`ClusterBackup::covers_all_topics`].
-    pub fn add_metadata(
+    pub(crate) fn add_metadata(
         &mut self,
         image: &MetadataImage,
         store: &RemoteStore,
@@ -316,7 +316,7 @@ impl ClusterBackup {
         self.credentials = store.encrypt(&credentials).filter(|_| !self.credential_names.is_empty());
     }
 
-    pub fn configs_of(&self, resource: &ConfigResource) -> Overrides {
+    pub(crate) fn configs_of(&self, resource: &ConfigResource) -> Overrides {
         self.configs
             .iter()
             .find(|(saved, _)| saved == resource)
@@ -362,7 +362,7 @@ impl ClusterBackup {
     }
 
     /// The data that the cluster's settings keep out of its backups.
-    pub fn exclusions(&self) -> Vec<String> {
+    pub(crate) fn exclusions(&self) -> Vec<String> {
         let records = coverage_note(&self.uncovered_topics(), self.covers_all_topics());
         let credentials = (self.credentials.is_none() && !self.credential_names.is_empty()).then(|| {
             format!(

@@ -118,7 +118,7 @@ impl Job {
         }
     }
 
-    pub fn set_progress(&self, progress: String) {
+    pub(crate) fn set_progress(&self, progress: String) {
         self.report.lock().progress = progress;
     }
 
@@ -142,7 +142,7 @@ impl Job {
         self.report.lock().failures.push(failure);
     }
 
-    pub fn has_failures(&self) -> bool {
+    pub(crate) fn has_failures(&self) -> bool {
         !self.report.lock().failures.is_empty()
     }
 

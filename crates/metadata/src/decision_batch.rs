@@ -92,7 +92,7 @@ impl DecisionBatch {
     }
 
     /// The index of the image on which the batch is based.
-    pub fn base_index(&self) -> u64 {
+    pub(crate) fn base_index(&self) -> u64 {
         self.scratch.applied.index
     }
 
@@ -101,7 +101,7 @@ impl DecisionBatch {
     }
 
     /// The entry to commit. `None` if there are no changes.
-    pub fn into_entry(self) -> Option<MetadataEntry> {
+    pub(crate) fn into_entry(self) -> Option<MetadataEntry> {
         (!self.entry.changes.is_empty()).then_some(self.entry)
     }
 }

@@ -14,9 +14,9 @@ use storage::kafka_releases::{self, FIRST, INITIAL, NEWEST};
 
 pub const METADATA_VERSION: &str = kafka_releases::METADATA_VERSION;
 pub const TRANSACTION_VERSION: &str = "transaction.version";
-pub const GROUP_VERSION: &str = "group.version";
+pub(crate) const GROUP_VERSION: &str = "group.version";
 pub const SHARE_VERSION: &str = "share.version";
-pub const STREAMS_VERSION: &str = "streams.version";
+pub(crate) const STREAMS_VERSION: &str = "streams.version";
 pub(crate) const KRAFT_VERSION: &str = "kraft.version";
 
 /// The features of Kafka that are always enabled: changes of the voters (KIP-853), and eligible leader replicas
@@ -28,7 +28,7 @@ pub const BUILT_IN_LEVEL: i16 = 1;
 /// The level of `drave.version` of the previous release, and the lowest at which this release serves.
 pub const OLDEST_LEVEL: i16 = 10;
 /// The level of `drave.version` that this release adds. The previous release does not start with it.
-pub const NEWEST_LEVEL: i16 = 11;
+pub(crate) const NEWEST_LEVEL: i16 = 11;
 /// The level of `metadata.version` with which every level of `drave.version` above 1 comes.
 const LIFTED_METADATA_VERSION: i16 = 30;
 
@@ -128,7 +128,7 @@ pub fn range(supported: &[SupportedFeature], name: &str) -> (i16, i16) {
 }
 
 /// A finalised level above those in `supported`. Lower ones occur at the start of the log, until the lift.
-pub fn unsupported_level<'a>(
+pub(crate) fn unsupported_level<'a>(
     image: &'a MetadataImage,
     supported: &[SupportedFeature],
 ) -> Option<(&'a str, i16)> {
@@ -137,7 +137,7 @@ pub fn unsupported_level<'a>(
 }
 
 /// The level of `drave.version` that comes with a level of `metadata.version`.
-pub fn drave_version_with(metadata_version: i16) -> i16 {
+pub(crate) fn drave_version_with(metadata_version: i16) -> i16 {
     if metadata_version >= LIFTED_METADATA_VERSION { NEWEST_LEVEL } else { 1 }
 }
 

@@ -47,7 +47,7 @@ pub(super) enum CloseReason {
 
 impl CloseReason {
     /// Whether to log it as a warning.
-    pub fn is_fault(&self) -> bool {
+    pub(crate) fn is_fault(&self) -> bool {
         match self {
             CloseReason::Read(ReceiveError::Eof | ReceiveError::Io(_))
             | CloseReason::Handshake(

@@ -139,12 +139,12 @@ impl FrameReader {
     }
 
     /// The bytes that were received after the last frame.
-    pub fn into_received(self) -> Vec<u8> {
+    pub(crate) fn into_received(self) -> Vec<u8> {
         self.buffer.to_vec()
     }
 
     /// Gives up the buffer unless it holds a part of a frame. Returns whether it was empty.
-    pub fn release_if_empty(&mut self) -> bool {
+    pub(crate) fn release_if_empty(&mut self) -> bool {
         if !self.buffer.is_empty() {
             return false;
         }
@@ -169,7 +169,7 @@ impl FrameReader {
     }
 
     /// Takes the frames out of the buffer that belong to the group of `first` and are complete.
-    pub fn take_group(&mut self, first: &[u8]) -> Vec<Bytes> {
+    pub(crate) fn take_group(&mut self, first: &[u8]) -> Vec<Bytes> {
         let mut group = Vec::new();
         while group.len() + 1 < MAX_GROUP
             && self.first_complete().is_some_and(|next| is_same_group(first, next))
@@ -231,7 +231,7 @@ impl FrameReader {
     }
 
     /// Waits until the next frame has begun to arrive. The reader then has no charge.
-    pub async fn await_first_bytes(
+    pub(crate) async fn await_first_bytes(
         &mut self,
         socket: &mut StreamInput<'_>,
         budgets: &MemoryBudgets,

@@ -42,7 +42,7 @@ impl ConnectionControl {
     }
 
     /// The current phase. The task is woken when it changes.
-    pub fn poll_phase(&self, cx: &mut Context<'_>) -> ShutdownPhase {
+    pub(crate) fn poll_phase(&self, cx: &mut Context<'_>) -> ShutdownPhase {
         self.task.register(cx.waker());
         match self.phase.load(Ordering::SeqCst) {
             0 => ShutdownPhase::Serving,
@@ -151,7 +151,7 @@ impl ConnectionRegistry {
     }
 
     /// Waits until all connections are closed.
-    pub async fn all_closed(&self) {
+    pub(crate) async fn all_closed(&self) {
         loop {
             let closed = self.closed.notified();
             if self.len() == 0 {

@@ -53,7 +53,7 @@ enum Parked {
 
 impl Replies {
     /// The queue for a stream. Its reader is at the end of the log, so that a short range has just been written.
-    pub fn for_stream(self) -> Replies {
+    pub(crate) fn for_stream(self) -> Replies {
         Replies { cached_len: MAX_JUST_WRITTEN, ..self }
     }
 
@@ -70,16 +70,16 @@ impl Replies {
         self.waiting.push_back((Parked::Later(reply), 0));
     }
 
-    pub fn park_read(&mut self, reply: BoxFuture<'static, ResponseFrame>) {
+    pub(crate) fn park_read(&mut self, reply: BoxFuture<'static, ResponseFrame>) {
         self.waiting.push_back((Parked::Read(reply), 0));
     }
 
-    pub fn has_waiting_read(&self) -> bool {
+    pub(crate) fn has_waiting_read(&self) -> bool {
         matches!(self.waiting.back(), Some((Parked::Read(_), _)))
     }
 
     /// Counts the Produce requests that were just handled, until all responses so far are ready.
-    pub fn count_produced(&mut self, bytes: usize, now: Instant) {
+    pub(crate) fn count_produced(&mut self, bytes: usize, now: Instant) {
         if let Some((_, counted)) = self.waiting.back_mut().filter(|_| bytes > 0) {
             *counted += bytes;
             self.window.add(bytes, now);
@@ -92,7 +92,7 @@ impl Replies {
     }
 
     /// Whether to send before the next buffered request is handled.
-    pub fn should_send(&self) -> bool {
+    pub(crate) fn should_send(&self) -> bool {
         self.sending.len() >= MIN_BATCH || self.unsent > MAX_UNSENT
     }
 
@@ -102,7 +102,7 @@ impl Replies {
     }
 
     /// The bytes sent since the last call.
-    pub fn take_sent(&mut self) -> usize {
+    pub(crate) fn take_sent(&mut self) -> usize {
         std::mem::take(&mut self.sent)
     }
 

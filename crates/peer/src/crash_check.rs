@@ -96,7 +96,7 @@ impl CrashCheck {
     }
 
     /// `None` if this node cannot tell, so that the session timeout decides. `limit` is for opening a connection.
-    pub fn has_crashed(
+    pub(crate) fn has_crashed(
         &self,
         broker: &BrokerRegistration,
         limit: Duration,

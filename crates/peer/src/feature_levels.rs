@@ -57,7 +57,7 @@ pub async fn report_higher_levels(admin: QuorumAdmin, metadata: Metadata) {
     }
 }
 
-/// Takes a snapshot whenever a feature level was lowered. Otherwise an earlier release that starts on this node would
+/// Takes a snapshot whenever a feature level was lowered. Otherwise a rollback of this node would
 /// apply the entry that has raised the level, and stop.
 pub async fn take_snapshot_of_lower_levels(
     quorum: Quorum,

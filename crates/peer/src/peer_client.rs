@@ -301,7 +301,7 @@ impl OpenConnection {
         connection
     }
 
-    pub fn without_socket() -> (OpenConnection, ConnectionEnd) {
+    pub(crate) fn without_socket() -> (OpenConnection, ConnectionEnd) {
         let (requests, queue) = mpsc::channel(QUEUE_CAPACITY);
         let pending = Arc::<Mutex<PendingRequests>>::default();
         let end =
@@ -405,7 +405,7 @@ impl ConnectionEnd {
     }
 
     /// Queues a frame whose response nobody awaits, unless the queue is full.
-    pub fn send_unasked(&self, frame: Bytes) {
+    pub(crate) fn send_unasked(&self, frame: Bytes) {
         let _ = self.requests.upgrade().map(|requests| requests.try_send(frame));
     }
 
@@ -550,7 +550,7 @@ pub(super) mod tests {
     }
 
     /// Reads one request. Returns its API key, correlation id and body.
-    pub async fn keyed_request(stream: &mut TcpStream) -> (i16, i32, Vec<u8>) {
+    pub(crate) async fn keyed_request(stream: &mut TcpStream) -> (i16, i32, Vec<u8>) {
         let mut frame = vec![0; stream.read_i32().await.unwrap() as usize];
         stream.read_exact(&mut frame).await.unwrap();
         let id = i32::from_be_bytes(frame[4..8].try_into().unwrap());

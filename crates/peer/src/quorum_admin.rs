@@ -212,7 +212,7 @@ impl QuorumAdmin {
 
     /// Asks the members of the quorum for their features, except for observers that are registered as brokers. Other
     /// brokers count only while they run: one that has been removed reports its features when it registers again.
-    pub async fn controller_features(&self, registered: &Brokers) -> Vec<ControllerFeatures> {
+    pub(crate) async fn controller_features(&self, registered: &Brokers) -> Vec<ControllerFeatures> {
         let status = self.quorum.status().borrow().clone();
         let members = status.voters.iter().chain(&status.learners);
         let asked = members.filter_map(|(member, at)| {

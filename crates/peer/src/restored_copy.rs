@@ -55,7 +55,7 @@ impl ConfirmedAddresses {
         member.node == BrokerId::NONE || member.endpoints().any(|at| self.contains(at))
     }
 
-    pub fn is_restricted(&self) -> bool {
+    pub(crate) fn is_restricted(&self) -> bool {
         self.0.lock().is_some()
     }
 
@@ -64,7 +64,7 @@ impl ConfirmedAddresses {
     }
 
     /// Whether this registration may name a running broker of the original. A broker epoch is a log index.
-    pub fn may_be_of_original(&self, epoch: BrokerEpoch) -> bool {
+    pub(crate) fn may_be_of_original(&self, epoch: BrokerEpoch) -> bool {
         let copied_through = self.0.lock().as_ref().and_then(|restriction| restriction.copied_through);
         copied_through.is_some_and(|index| epoch.0 <= index as i64)
     }
@@ -84,7 +84,7 @@ impl ConfirmedAddresses {
     }
 
     /// The confirmed addresses of the membership, including new addresses of voters that no leader has committed yet.
-    pub fn of_members(&self, quorum: &Quorum) -> Vec<String> {
+    pub(crate) fn of_members(&self, quorum: &Quorum) -> Vec<String> {
         let status = quorum.status().borrow().clone();
         let present = status.voters.keys().filter_map(|voter| quorum.address_of(*voter));
         present.chain(addresses(&status).cloned()).filter(|address| self.is_confirmed(address)).collect()

@@ -86,7 +86,7 @@ impl LayoutNode {
         self.load[Measure::Bytes as usize]
     }
 
-    pub fn usage_with(&self, bytes: u64) -> f64 {
+    pub(crate) fn usage_with(&self, bytes: u64) -> f64 {
         self.space.usage_with(self.bytes() - self.original_bytes + bytes as f64)
     }
 
@@ -177,7 +177,7 @@ impl<'a> DraftLayout<'a> {
         });
     }
 
-    pub fn load_on(&self, partition: usize, node: usize) -> LoadVector {
+    pub(crate) fn load_on(&self, partition: usize, node: usize) -> LoadVector {
         let (model, replicas) = (&self.partitions[partition], &self.replicas[partition]);
         let (bytes, produced) = (model.bytes as f64, model.produce_rate as f64);
         match replicas.iter().position(|host| *host == node) {
@@ -198,18 +198,18 @@ impl<'a> DraftLayout<'a> {
     }
 
     /// The staying replicas of the partition in the rack of `node`, apart from the one on `except`.
-    pub fn rack_mates(&self, partition: usize, node: usize, except: Option<usize>) -> usize {
+    pub(crate) fn rack_mates(&self, partition: usize, node: usize, except: Option<usize>) -> usize {
         let others = self.replicas[partition].iter().filter(|other| Some(**other) != except);
         let others = others.map(|other| &self.nodes[*other]).filter(|other| !other.condition.is_leaving());
         others.filter(|other| other.rack == self.nodes[node].rack).count()
     }
 
-    pub fn keeps_racks(&self, partition: usize, from: usize, to: usize) -> bool {
+    pub(crate) fn keeps_racks(&self, partition: usize, from: usize, to: usize) -> bool {
         self.rack_mates(partition, to, Some(from)) <= self.rack_mates(partition, from, Some(from))
     }
 
     /// Whether racks and disks allow an optional move.
-    pub fn may_move(&self, partition: usize, from: usize, to: usize) -> bool {
+    pub(crate) fn may_move(&self, partition: usize, from: usize, to: usize) -> bool {
         let (bytes, target) = (self.partitions[partition].bytes, &self.nodes[to]);
         let limit = || (self.disk_limit - 2.0 * DISK_MARGIN).max(self.nodes[from].usage_with(0) + SAME_USAGE);
         !self.replicas[partition].contains(&to)

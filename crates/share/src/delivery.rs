@@ -70,7 +70,7 @@ impl Delivery {
     }
 
     /// The end of a lock that was no delivery attempt.
-    pub fn uncounted(self) -> Delivery {
+    pub(crate) fn uncounted(self) -> Delivery {
         Delivery { count: self.count - 1, ..self }.ended(DeliveryState::Available)
     }
 

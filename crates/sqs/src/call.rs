@@ -193,7 +193,7 @@ impl SqsCall<'_> {
 }
 
 /// A client waits for each attempt, so the interval stays short.
-pub fn retry_backoff() -> RetryBackoff {
+pub(crate) fn retry_backoff() -> RetryBackoff {
     RetryBackoff::between(RETRY_INTERVAL, 4 * RETRY_INTERVAL)
 }
 

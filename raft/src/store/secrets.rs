@@ -16,7 +16,7 @@ use crate::settings::DiskExecutor;
 
 impl Store {
     /// Whether the files contain such a command up to the index `upto`, even a purged or truncated one.
-    pub async fn has_in_files(
+    pub(crate) async fn has_in_files(
         &self,
         upto: u64,
         filter: CommandFilter,
@@ -33,7 +33,7 @@ impl Store {
     }
 
     /// Deletes the files that a repair has replaced, in which a secret cannot be found reliably.
-    pub async fn remove_damaged_files(&self) -> io::Result<()> {
+    pub(crate) async fn remove_damaged_files(&self) -> io::Result<()> {
         self.with_wal(|wal| {
             Ok(remove_with_suffix(&*wal.disk, &wal.dir, DAMAGED_SUFFIX)
                 .and_then(|()| wal.disk.sync_dir(&wal.dir)))

@@ -47,7 +47,7 @@ impl WalState {
     }
 
     /// Also compares commands: a leader that does not know of its restore reuses ids.
-    pub fn excludes_entry(&self, entry: &Entry) -> bool {
+    pub(crate) fn excludes_entry(&self, entry: &Entry) -> bool {
         let is_command = |entry: &Entry| matches!(entry.payload, EntryPayload::Normal(_));
         let own = self
             .entries
@@ -58,7 +58,7 @@ impl WalState {
     }
 
     /// Fails if an entry behind the last purged one is missing.
-    pub fn check_whole(&self) -> io::Result<()> {
+    pub(crate) fn check_whole(&self) -> io::Result<()> {
         let expected = self.purged.map_or(0, |id| id.index + 1);
         let mut indexes = self.entries.keys().copied();
         match (expected..).zip(indexes.by_ref()).find(|(expected, found)| expected != found) {
@@ -70,7 +70,7 @@ impl WalState {
     }
 
     /// The highest index to purge, so that at most `limit` bytes of entries remain.
-    pub fn purge_point(&self, limit: u64) -> Option<u64> {
+    pub(crate) fn purge_point(&self, limit: u64) -> Option<u64> {
         let mut rest = self.weight;
         let mut point = None;
         for (index, entry) in &self.entries {

@@ -60,7 +60,7 @@ impl Layout {
     }
 
     /// Adds a frame to the last file.
-    pub fn add_frame(&mut self, number: u64, bytes: &[u8], records: &[WalRecord]) {
+    pub(crate) fn add_frame(&mut self, number: u64, bytes: &[u8], records: &[WalRecord]) {
         self.frames = number;
         if let Some(last) = self.segments.back_mut() {
             last.len += bytes.len() as u64;

@@ -96,7 +96,13 @@ impl ChangeList<'_> {
     }
 
     /// `permission_on` is the resource whose ACLs apply.
-    pub fn add_keyed(&mut self, key: &str, permission_on: Resource<'_>, resource: String, details: Value) {
+    pub(crate) fn add_keyed(
+        &mut self,
+        key: &str,
+        permission_on: Resource<'_>,
+        resource: String,
+        details: Value,
+    ) {
         let pending =
             (self.is_permitted)(permission_on).then(|| self.begun.event(&resource, details).begin());
         self.begun.changes.push(BegunChange { key: key.into(), pending, resource });
@@ -114,24 +120,24 @@ impl BegunChanges {
         AuditEvent { resource: Some(resource.into()), details, ..self.template.clone() }
     }
 
-    pub fn add_all_codes(&mut self, response: &impl ResponseFields) {
+    pub(crate) fn add_all_codes(&mut self, response: &impl ResponseFields) {
         response.error_codes(|code| self.codes.push(code));
     }
 
     /// The error code of the request as a whole. Its success says nothing about the single changes.
-    pub fn add_request_code(&mut self, code: i16) {
+    pub(crate) fn add_request_code(&mut self, code: i16) {
         self.codes.extend((code != 0).then_some(code));
     }
 
     /// The error codes of all parts of a request with one resource. They count unless it has failed as a whole.
-    pub fn add_part_codes(&mut self, request_code: i16, parts: impl IntoIterator<Item = i16>) {
+    pub(crate) fn add_part_codes(&mut self, request_code: i16, parts: impl IntoIterator<Item = i16>) {
         self.codes.extend(parts.into_iter().filter(|_| request_code == 0));
         if self.codes.is_empty() {
             self.codes.push(request_code);
         }
     }
 
-    pub fn add_codes(&mut self, key: &str, codes: impl IntoIterator<Item = i16>) {
+    pub(crate) fn add_codes(&mut self, key: &str, codes: impl IntoIterator<Item = i16>) {
         self.codes_by_key.entry(key.into()).or_default().extend(codes);
     }
 
@@ -141,7 +147,7 @@ impl BegunChanges {
     }
 
     /// Records a successful change that only the response shows.
-    pub fn add_effect(&self, resource: &str, details: Value) {
+    pub(crate) fn add_effect(&self, resource: &str, details: Value) {
         self.event(resource, details).record(&AuditOutcome::Success);
     }
 

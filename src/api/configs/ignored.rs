@@ -13,6 +13,6 @@ pub fn without_effect<'a>(
     (!ignored.is_empty()).then(|| (resource.clone(), ignored.join(", ")))
 }
 
-pub fn log_ignored((ConfigResource { kind, name }, keys): (ConfigResource, String)) {
+pub(crate) fn log_ignored((ConfigResource { kind, name }, keys): (ConfigResource, String)) {
     tracing::warn!(?kind, ?name, "settings that have no effect in Drave: {}", keys.escape_debug());
 }

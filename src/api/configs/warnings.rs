@@ -9,7 +9,7 @@ use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{self, DEAD_LETTER_TOPIC};
 
 impl ControllerContext {
-    pub fn setting_problems(&self) -> Vec<Problem> {
+    pub(crate) fn setting_problems(&self) -> Vec<Problem> {
         warnings(&self.metadata.image(), self.config.security.authorizer.is_some())
     }
 }

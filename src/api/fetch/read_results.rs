@@ -152,7 +152,7 @@ impl ReadResults {
     }
 
     /// Makes the nth partition urgent if its high watermark meets the condition.
-    pub fn respond_at_once_if(&mut self, nth: usize, condition: impl Fn(Offset) -> bool) {
+    pub(crate) fn respond_at_once_if(&mut self, nth: usize, condition: impl Fn(Offset) -> bool) {
         let result = &mut self.partitions[nth];
         if !result.is_urgent && condition(result.reply.high_watermark) {
             result.is_urgent = true;
@@ -161,7 +161,7 @@ impl ReadResults {
     }
 
     /// Whether the ISR of the nth partition is smaller than `min.insync.replicas`.
-    pub fn is_below_min_isr(&self, nth: usize) -> bool {
+    pub(crate) fn is_below_min_isr(&self, nth: usize) -> bool {
         self.partitions[nth].source.as_ref().is_some_and(|(_, offsets)| !offsets.is_in_sync)
     }
 
@@ -326,7 +326,7 @@ impl ReadResults {
     }
 
     /// A follower is not silent in the partitions for which its response has no room.
-    pub fn excuse_skipped(&self, follower: FollowerProcess, now: Mono) {
+    pub(crate) fn excuse_skipped(&self, follower: FollowerProcess, now: Mono) {
         let skipped = self.partitions.iter().filter(|result| result.has_backlog && result.bytes == 0);
         for (replica, _) in skipped.filter_map(|result| result.source.as_ref()) {
             replica.follower_receives(follower, now);
@@ -334,7 +334,7 @@ impl ReadResults {
     }
 
     /// Bytes of records from throttled replicas.
-    pub fn throttled_bytes(&self) -> usize {
+    pub(crate) fn throttled_bytes(&self) -> usize {
         let is_throttled = |result: &&ReadResult| {
             let replica = result.source.as_ref().map(|(replica, _)| replica);
             result.bytes > 0 && replica.is_some_and(|replica| replica.is_throttled_leader())
@@ -343,13 +343,13 @@ impl ReadResults {
     }
 
     /// The addresses of the leaders that the replies name.
-    pub fn take_endpoints(&mut self) -> Vec<Endpoint> {
+    pub(crate) fn take_endpoints(&mut self) -> Vec<Endpoint> {
         std::mem::take(&mut self.leaders.endpoints)
     }
 
     /// The topics of the response. `is_sent` selects their partitions, and may change a reply. It is told whether the
     /// partition has a backlog.
-    pub fn into_topics(
+    pub(crate) fn into_topics(
         self,
         mut is_sent: impl FnMut(&PartitionKey, &mut PartitionReply, bool) -> bool,
     ) -> Vec<TopicReply> {

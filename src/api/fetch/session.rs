@@ -355,7 +355,7 @@ impl FetchSession {
     }
 
     /// The partitions that are not idle, in the order of their turns.
-    pub fn partitions_to_read(&mut self, epoch: i32) -> Vec<RequestedPartition> {
+    pub(crate) fn partitions_to_read(&mut self, epoch: i32) -> Vec<RequestedPartition> {
         let partition = |number| partition(&self.partitions, number);
         let mut to_read: Vec<_> = match self.changes.as_mut().filter(|_| self.epoch == epoch) {
             Some(changes) => changes.next_to_read().filter_map(partition).collect(),
@@ -378,7 +378,7 @@ impl FetchSession {
     }
 
     /// The changes, unless the session has ended, or a later request than that of `epoch` has taken them over.
-    pub fn changes_for(&mut self, epoch: i32) -> Option<&mut SessionChanges> {
+    pub(crate) fn changes_for(&mut self, epoch: i32) -> Option<&mut SessionChanges> {
         self.changes.as_mut().filter(|_| self.epoch == epoch)
     }
 
@@ -389,17 +389,17 @@ impl FetchSession {
     }
 
     /// The high watermark in the last response.
-    pub fn sent_high_watermark(&self, key: &PartitionKey) -> Option<Offset> {
+    pub(crate) fn sent_high_watermark(&self, key: &PartitionKey) -> Option<Offset> {
         self.partitions.get(key)?.sent.map(|sent| sent.high_watermark)
     }
 
     /// Whether a read has succeeded in this session.
-    pub fn was_read(&self, key: &PartitionKey) -> bool {
+    pub(crate) fn was_read(&self, key: &PartitionKey) -> bool {
         self.partitions.get(key).is_some_and(|partition| partition.was_read)
     }
 
     /// Records a partition's reply. Returns whether an incremental response includes it.
-    pub fn record_sent(
+    pub(crate) fn record_sent(
         &mut self,
         key: &PartitionKey,
         sent: Option<SentOffsets>,

@@ -57,7 +57,7 @@ impl Api for ConsumerGroupHeartbeatRequest {
 
 /// Serves a heartbeat without news from a member of a stable group, with the same result as the handler. `None` for any
 /// other request, which has had no effect then.
-pub fn serve_bare_heartbeat(cx: &Context, body: &[u8]) -> Option<Outgoing> {
+pub(crate) fn serve_bare_heartbeat(cx: &Context, body: &[u8]) -> Option<Outgoing> {
     let heartbeat @ BareHeartbeat { group, member, epoch, instance } =
         BareHeartbeat::read(body, cx.version())?;
     let image = cx.node.metadata.peek();

@@ -25,7 +25,7 @@ struct Member {
 }
 
 /// Serves the request with `body` and the `following` ones of its group.
-pub async fn serve_group(cx: Context, body: Bytes, following: Vec<RequestFrame>) -> Outgoing {
+pub(crate) async fn serve_group(cx: Context, body: Bytes, following: Vec<RequestFrame>) -> Outgoing {
     let mut group = Vec::with_capacity(1 + following.len());
     let mut closing = None;
     let bodies = following.into_iter().map(|frame| (frame.header, frame.body));

@@ -23,7 +23,7 @@ use transport::wire::{Outgoing, RequestFrame};
 
 /// Serves a request, and the following ones of its group. `None` if they are left to the general path. Nothing is
 /// appended then.
-pub fn serve_singles(cx: &Context, frame: &RequestFrame) -> Option<Outgoing> {
+pub(crate) fn serve_singles(cx: &Context, frame: &RequestFrame) -> Option<Outgoing> {
     let mut first = read(cx, &frame.body)?;
     // Except for their records, all requests of a group are equal.
     let mut batches = ProducerBatches::with_capacity(1 + frame.following.len());

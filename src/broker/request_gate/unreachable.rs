@@ -17,7 +17,7 @@ const RESPONSE_TIME: Duration = Duration::from_millis(250);
 
 impl RequestGate {
     /// Runs until the broker has stopped. `is_suspended` is that of its heartbeats.
-    pub async fn close_while_unreachable(
+    pub(crate) async fn close_while_unreachable(
         self: Arc<Self>,
         mut is_suspended: watch::Receiver<bool>,
         disconnect_clients: impl Fn(),
@@ -37,7 +37,7 @@ impl RequestGate {
     }
 
     /// Never returns. A refused voter still receives metadata, so it sends clients to the others.
-    pub async fn close_while_refused(self: Arc<Self>, disconnect_clients: impl Fn()) {
+    pub(crate) async fn close_while_refused(self: Arc<Self>, disconnect_clients: impl Fn()) {
         let access = self.controller.quorum.node_access();
         loop {
             access.until_shut_out(true).await;
@@ -50,7 +50,7 @@ impl RequestGate {
     }
 
     /// `problems` is the broker's registry. That of the gate's own context is checked only on a dedicated controller.
-    pub fn report_unreachable(&self, problems: &ProblemRegistry) {
+    pub(crate) fn report_unreachable(&self, problems: &ProblemRegistry) {
         let (is_unreachable, metadata) = (self.is_unreachable.clone(), self.controller.metadata.clone());
         let me = self.controller.config.node_id;
         let refusal = self.controller.quorum.node_access().own_refusal();

@@ -26,7 +26,7 @@ pub struct RowLimits {
 
 impl RowLimits {
     pub const LIST: RowLimits = RowLimits { bytes: 64 << 10, headers: 100 };
-    pub const WHOLE: RowLimits = RowLimits { bytes: MAX_BATCH_BYTES, headers: 50_000 };
+    pub(crate) const WHOLE: RowLimits = RowLimits { bytes: MAX_BATCH_BYTES, headers: 50_000 };
 }
 
 #[derive(Default, Serialize)]
@@ -118,7 +118,12 @@ impl RowReader<'_> {
         }
     }
 
-    pub async fn learn_schemas(&self, cluster: &mut ClusterClient, batch: &RawBatch, range: &Range<Offset>) {
+    pub(crate) async fn learn_schemas(
+        &self,
+        cluster: &mut ClusterClient,
+        batch: &RawBatch,
+        range: &Range<Offset>,
+    ) {
         if matches!(self.schemas, TopicDecoder::Schemas(..))
             && !batch.header.attributes.is_control()
             && let Ok(all) = records(batch, MAX_BATCH_BYTES)

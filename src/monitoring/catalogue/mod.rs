@@ -45,7 +45,7 @@ pub enum Kind {
 }
 
 /// All metrics, by subject.
-pub const SECTIONS: &[(&str, &[Metric])] = &[
+pub(crate) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Problems", problems::METRICS),
     ("Cluster", cluster::METRICS),
     ("Partitions and replicas", broker::METRICS),

@@ -92,12 +92,12 @@ impl NodeSecurity {
     }
 
     /// Whether the stored dynamic configuration could not be applied.
-    pub fn has_rejected_settings(&self) -> bool {
+    pub(crate) fn has_rejected_settings(&self) -> bool {
         self.has_rejected_settings.load(Ordering::Relaxed)
     }
 
     /// Whether a trust store file has changed, but could not be applied.
-    pub fn has_rejected_trust_store(&self) -> bool {
+    pub(crate) fn has_rejected_trust_store(&self) -> bool {
         matches!(*self.file_refusal.lock(), Some(FileRefusal::TrustStore(_)))
     }
 

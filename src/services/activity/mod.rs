@@ -72,7 +72,7 @@ pub async fn run(services: Arc<Services>, dirs: Arc<LogDirs>) {
 }
 
 /// Keeps [`Services::share_lags`] up to date.
-pub async fn follow_share_groups(services: Arc<Services>) {
+pub(crate) async fn follow_share_groups(services: Arc<Services>) {
     loop {
         let _ = timeout(UNWATCHED_INTERVAL, services.lag_wanted.notified()).await;
         if let Some(lags) = share_lags(&services).await {

@@ -62,7 +62,7 @@ impl TrafficHistory {
     }
 
     /// The covered time, and the traffic. A topic can occur several times.
-    pub fn last_minute(&self) -> (Duration, impl Iterator<Item = &TopicGrowth>) {
+    pub(crate) fn last_minute(&self) -> (Duration, impl Iterator<Item = &TopicGrowth>) {
         (self.recent.iter().map(|(time, _)| time).sum(), self.recent.iter().flat_map(|(_, topics)| topics))
     }
 }

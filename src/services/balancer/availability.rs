@@ -33,7 +33,7 @@ impl Absences {
         }
     }
 
-    pub fn assess(&mut self, image: &MetadataImage, timeout: Option<Duration>) -> NodeAvailability {
+    pub(crate) fn assess(&mut self, image: &MetadataImage, timeout: Option<Duration>) -> NodeAvailability {
         let partitions = image.topics.iter().flat_map(|topic| topic.partitions());
         let mut nodes = BTreeSet::from_iter(image.brokers.alive().map(|broker| broker.id));
         nodes.extend(partitions.flat_map(|partition| partition.replica_brokers()));

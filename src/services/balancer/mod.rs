@@ -57,7 +57,7 @@ struct PlanPremises {
 
 impl BalancerStatus {
     /// The running moves, the planned ones, and their bytes to copy.
-    pub fn work_left(&self) -> (usize, usize, u64) {
+    pub(crate) fn work_left(&self) -> (usize, usize, u64) {
         (self.report.running, self.report.planned, self.report.bytes_left)
     }
 }

@@ -56,17 +56,17 @@ impl BalancerProgress {
         self.copies.get(&at).map_or(0, |copy| copy.bytes_left)
     }
 
-    pub fn stalled_for(&self, at: TopicPartition) -> Duration {
+    pub(crate) fn stalled_for(&self, at: TopicPartition) -> Duration {
         self.copies.get(&at).map_or(Duration::ZERO, |copy| copy.advanced_at.elapsed())
     }
 
     /// A new plan has another total.
-    pub fn forget_rate(&mut self) {
+    pub(crate) fn forget_rate(&mut self) {
         self.samples.clear();
     }
 
     /// `None` while nothing advances.
-    pub fn time_left(&mut self, bytes: u64, throttle: i64) -> Option<Duration> {
+    pub(crate) fn time_left(&mut self, bytes: u64, throttle: i64) -> Option<Duration> {
         self.samples.retain(|(time, _)| time.elapsed() <= RATE_WINDOW);
         self.samples.push_back((Instant::now(), bytes));
         let rate = match self.samples.front().filter(|(time, _)| time.elapsed() >= MIN_RATE_WINDOW) {

@@ -40,7 +40,7 @@ pub struct PartitionEnd {
 pub type PartitionEnds = BTreeMap<NamedPartition, PartitionEnd>;
 
 /// Asks all leaders at once. `previous` has times that are known already.
-pub async fn find_ends(
+pub(crate) async fn find_ends(
     services: &Arc<Services>,
     request: EndsRequest,
     previous: &PartitionEnds,

@@ -58,7 +58,7 @@ pub fn role_changed(services: &Arc<Services>, change: &RoleChange) {
 
 /// Applies a new image: the number of the coordinators' partitions, the removal of offsets whose topics were deleted
 /// for good, and the settings of share groups and schedule topics.
-pub fn topics_changed(services: &Services, older: &MetadataImage, newer: &MetadataImage) {
+pub(crate) fn topics_changed(services: &Services, older: &MetadataImage, newer: &MetadataImage) {
     set_partition_counts(services, newer);
     if !has_share_groups(newer) {
         services.share_leader.metadata_changed(newer);

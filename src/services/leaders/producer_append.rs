@@ -52,7 +52,7 @@ pub fn needs_schemas(results: &AppendResults) -> bool {
 }
 
 /// Whether validation takes too long for a thread that serves other connections.
-pub fn is_expensive(replica: &Replica, append: &ProducerAppend) -> bool {
+pub(crate) fn is_expensive(replica: &Replica, append: &ProducerAppend) -> bool {
     replica.codec_time(&append.batches) >= OFFLOAD_TIME
 }
 

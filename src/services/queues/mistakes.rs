@@ -25,7 +25,7 @@ pub struct QueueMistakes {
 }
 
 impl QueueMistakes {
-    pub fn set_absent(&mut self, groups: Vec<String>, now: Mono) {
+    pub(crate) fn set_absent(&mut self, groups: Vec<String>, now: Mono) {
         let earlier = std::mem::take(&mut self.absent);
         // `drave group redrive` creates its group when it first runs.
         for group in groups.into_iter().filter(|group| !group.ends_with(".redrive")) {
@@ -50,7 +50,7 @@ pub fn warnings(partitions: &BTreeMap<(Arc<str>, i32), QueueMistakes>, now: Mono
 }
 
 /// The further share groups of a topic that SQS clients cannot reach, because a topic has their name.
-pub fn name_collisions(image: &MetadataImage, topic: &str, groups: &[String]) -> Vec<Problem> {
+pub(crate) fn name_collisions(image: &MetadataImage, topic: &str, groups: &[String]) -> Vec<Problem> {
     let is_share_group = |group: &&String| {
         image.configs.of(&ConfigResource::group(*group)).is_some_and(|own| has_share_settings(own))
     };

@@ -90,7 +90,7 @@ impl SchemaRegistry {
         }
     }
 
-    pub async fn read_log(&self, wanted: SchemaLogPosition) -> Result<SchemaLogChunk, ErrorCode> {
+    pub(crate) async fn read_log(&self, wanted: SchemaLogPosition) -> Result<SchemaLogChunk, ErrorCode> {
         let replica = self.replica(wanted.topic)?;
         let before = replica.published_offsets();
         let epoch = before.leader_epoch;

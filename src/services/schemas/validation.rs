@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use storage::schema_id::{RecordPart, SchemaId};
 
 impl SchemaRegistry {
-    pub async fn update_accepted(&self, replica: &Arc<Replica>) {
+    pub(crate) async fn update_accepted(&self, replica: &Arc<Replica>) {
         self.validating.lock().insert(replica.id(), Arc::downgrade(replica));
         self.first_validation.notify_one();
         // Boxed, because other appends need no memory for it.

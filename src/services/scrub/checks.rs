@@ -26,7 +26,7 @@ use transport::wire::integrity::{
     CheckReport, CheckRow, CheckState, UnrepairedDamage, ranges_cover, ranges_overlap,
 };
 
-pub const MAX_CHECKS: usize = 4;
+pub(crate) const MAX_CHECKS: usize = 4;
 /// A check that is not polled for this long stops.
 pub const ABANDONED_AFTER: Duration = Duration::from_secs(30);
 const MAX_ROWS: usize = 1_000;
@@ -254,7 +254,7 @@ pub async fn check_metadata_log(quorum: &QuorumAdmin, config: &BrokerConfig) -> 
 }
 
 /// The damage of a replica. The repair task's view of it, in `known`, can lag behind.
-pub fn unrepaired_damage(replica: &Replica, known: &[DamagedReplica]) -> Option<UnrepairedDamage> {
+pub(crate) fn unrepaired_damage(replica: &Replica, known: &[DamagedReplica]) -> Option<UnrepairedDamage> {
     let ranges = replica.damaged_ranges();
     if !replica.needs_repair() && ranges.is_empty() {
         return None;

@@ -10,7 +10,7 @@ use storage::log::Finding;
 use transport::wire::integrity::{CheckRow, CheckState};
 
 /// The id of this node in the quorum. It belongs to the directory: a new directory gets a new id.
-pub const MEMBER_ID: &str = "raft-node.id";
+pub(crate) const MEMBER_ID: &str = "raft-node.id";
 
 type IdentityCheck = fn(&dyn Disk, &Path) -> io::Result<Option<Finding>>;
 
@@ -21,7 +21,7 @@ pub fn check_metadata_dir(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<Finding
 
 /// Compares the file with the metadata log. It is never repaired from there: if the log was copied from another node,
 /// two nodes would share a vote.
-pub fn check_member_id(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Finding>> {
+pub(crate) fn check_member_id(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Finding>> {
     let Some(owner) = raft::log_owner(disk, dir)? else { return Ok(None) };
     let state = match read_text(disk, &dir.join(MEMBER_ID))? {
         Some(text) if text.trim().parse() == Ok(owner) => return Ok(None),

@@ -53,7 +53,7 @@ impl Scrubber {
     }
 
     /// The end of the last complete pass, the oldest of all log directories. `None` if one has had none.
-    pub fn last_pass(&self) -> Option<Wall> {
+    pub(crate) fn last_pass(&self) -> Option<Wall> {
         self.dirs.lock().values().map(|dir| dir.last_pass).min().flatten()
     }
 

@@ -19,11 +19,11 @@ use tokio::time::{Instant, sleep};
 /// Leaves the disk to replicas that catch up after a restart.
 const STARTUP_DELAY: Duration = Duration::from_secs(60);
 /// Less than a full step, so that a burst in a large log is one read.
-pub const BURST_COST: u64 = 512 << 10;
+pub(crate) const BURST_COST: u64 = 512 << 10;
 /// The longest pause within a log. The check may keep the files of a deleted topic open.
 const MAX_OPEN_PAUSE: Duration = Duration::from_secs(10);
 /// Limits the syncs for the progress file.
-pub const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+pub(crate) const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 const CONSEQUENCE: &str = "damage in records that nobody reads stays undetected for longer";
 
 struct DirScrubber {
@@ -148,11 +148,11 @@ impl DirScrubber {
 }
 
 /// The time for `bytes` at the rate limit.
-pub fn least_time(services: &Services, bytes: u64) -> Duration {
+pub(crate) fn least_time(services: &Services, bytes: u64) -> Duration {
     Duration::from_secs_f64(bytes as f64 / services.broker.config.scrub.max_bytes_per_second as f64)
 }
 
-pub fn note_failure(services: &Services, dir: &DirHandle, topic: Option<&str>, what: &str) {
+pub(crate) fn note_failure(services: &Services, dir: &DirHandle, topic: Option<&str>, what: &str) {
     let (node, path) = (services.broker.id, dir.path().display());
     let summary = format!("the scrubber of {path} on node {node} could not check {what}");
     let remedy = format!(

@@ -19,7 +19,7 @@ const NAME: &str = "drave-upgrade-check";
 const MAX_BYTES: u64 = 64 << 20;
 
 /// Whether the logs are transactional, and the part of them that is checked.
-pub const PHASES: [(bool, LogPart); 4] =
+pub(crate) const PHASES: [(bool, LogPart); 4] =
     [(true, LogPart::Active), (true, LogPart::Sealed), (false, LogPart::Active), (false, LogPart::Sealed)];
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

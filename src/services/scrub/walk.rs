@@ -81,7 +81,7 @@ impl LogWalk {
         LogWalk::of_part(table, replicas, from, LogPart::Whole)
     }
 
-    pub fn of_part(
+    pub(crate) fn of_part(
         table: Arc<PartitionTable>,
         replicas: &[Arc<Replica>],
         from: Option<(TopicPartition, Offset)>,
@@ -108,11 +108,11 @@ impl LogWalk {
     }
 
     /// An estimate, from the sizes of the logs when the walk began.
-    pub fn cost_left(&self) -> u64 {
+    pub(crate) fn cost_left(&self) -> u64 {
         self.cost_left
     }
 
-    pub fn has_open_log(&self) -> bool {
+    pub(crate) fn has_open_log(&self) -> bool {
         self.open.is_some()
     }
 

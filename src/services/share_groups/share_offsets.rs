@@ -20,7 +20,7 @@ pub const UNKNOWN: i64 = -1;
 pub type Summaries = BTreeMap<TopicPartition, Result<ShareStateSummary, ErrorCode>>;
 
 /// Asks the share coordinators for the offsets of the listed partitions that have some.
-pub async fn summaries(
+pub(crate) async fn summaries(
     services: &Services,
     group: &str,
     states: &ShareGroupStates,
@@ -86,7 +86,7 @@ pub async fn ends(services: &Arc<Services>, summaries: &Summaries) -> BTreeMap<T
 }
 
 /// The lag of the share groups that this broker coordinates. `None` while a shard is loading.
-pub async fn share_lags(services: &Arc<Services>) -> Option<Vec<GroupLag>> {
+pub(crate) async fn share_lags(services: &Arc<Services>) -> Option<Vec<GroupLag>> {
     let list = ListGroups { states: vec![], types: vec!["share".into()] };
     let mut lags = vec![];
     for ListedGroup { group, state, .. } in services.groups.list(list).await.ok()? {

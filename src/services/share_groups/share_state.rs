@@ -186,7 +186,7 @@ fn done(_: ()) -> ShareStateResponse {
 
 /// Deletes the outdated records of the partitions of `__share_group_state` that this broker leads, until it stops. The
 /// topic has no retention.
-pub async fn prune_share_state(services: Arc<Services>) {
+pub(crate) async fn prune_share_state(services: Arc<Services>) {
     loop {
         sleep(services.broker.config.share_state.prune_interval).await;
         let is_led = |replica: &Arc<Replica>| {

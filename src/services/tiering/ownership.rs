@@ -29,7 +29,7 @@ struct BrokerLease<'a> {
 }
 
 impl Tiering {
-    pub fn lease_metadata<'a>(&'a self, broker: &'a LocalBroker) -> impl LeaseMetadata + 'a {
+    pub(crate) fn lease_metadata<'a>(&'a self, broker: &'a LocalBroker) -> impl LeaseMetadata + 'a {
         BrokerLease { broker, tiering: self }
     }
 }

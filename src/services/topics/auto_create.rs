@@ -66,7 +66,7 @@ pub fn internal_topics(broker: &LocalBroker, image: &MetadataImage) -> Vec<(&'st
 }
 
 /// As in Kafka, the defaults that this broker sets take precedence over those of the controller.
-pub fn topic_with_defaults(config: &BrokerConfig, name: &str) -> NewTopic {
+pub(crate) fn topic_with_defaults(config: &BrokerConfig, name: &str) -> NewTopic {
     let if_set = |key, value| if config.is_set(key) { value } else { -1 };
     let factor = if_set("default.replication.factor", config.topics.replication_factor);
     NewTopic {
@@ -78,7 +78,7 @@ pub fn topic_with_defaults(config: &BrokerConfig, name: &str) -> NewTopic {
 }
 
 /// Creates an internal topic that this broker needs itself, unless it exists.
-pub async fn for_broker(broker: &LocalBroker, name: &str) {
+pub(crate) async fn for_broker(broker: &LocalBroker, name: &str) {
     let image = broker.metadata.image();
     if image.topics.by_name(name).is_none() {
         let topics = internal_topic(broker, &image, name).into_iter().collect();
@@ -87,14 +87,14 @@ pub async fn for_broker(broker: &LocalBroker, name: &str) {
 }
 
 /// Creates a topic that a share group names for its dead letters.
-pub async fn for_dead_letters(broker: &LocalBroker, name: &str) {
+pub(crate) async fn for_dead_letters(broker: &LocalBroker, name: &str) {
     let configs = vec![(TopicSetting::DEAD_LETTER_GROUP_ENABLE.name.to_owned(), Some("true".to_owned()))];
     let topic = NewTopic { configs, ..topic_with_defaults(&broker.config, name) };
     submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
 }
 
 /// If backups contain only tiered topics, it is one of them. See [`config::stays_on_disk`].
-pub fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewTopic {
+pub(crate) fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewTopic {
     const SEGMENT_BYTES: i32 = 16 << 20;
     let (config, brokers) = (&broker.config, expected_brokers(broker, image));
     let replication_factor = config.offsets.topic_replication_factor.with_brokers(brokers);

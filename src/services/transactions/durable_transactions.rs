@@ -94,7 +94,7 @@ fn syncs_appends(services: &Services, image: &MetadataImage, topic: &str) -> boo
 }
 
 /// Syncs a partition of `__transaction_state`.
-pub async fn sync_state(services: &Services, partition: i32) -> Result<(), ErrorCode> {
+pub(crate) async fn sync_state(services: &Services, partition: i32) -> Result<(), ErrorCode> {
     sync_all(services, &BTreeSet::from_iter([(TRANSACTIONS_TOPIC.to_owned(), partition)])).await
 }
 

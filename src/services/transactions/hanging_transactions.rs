@@ -38,7 +38,7 @@ pub struct CoordinatedProducer {
 
 /// Aborts the transaction of an earlier epoch. The coordinator must have confirmed a transaction of `producer`: it
 /// begins none before the previous one has all its markers.
-pub async fn abort_older(
+pub(crate) async fn abort_older(
     services: &Services,
     replica: &Replica,
     producer: ProducerIdAndEpoch,
@@ -129,7 +129,7 @@ pub(super) fn coordinators(image: &MetadataImage) -> Result<Coordinators, ErrorC
 }
 
 /// Fails unless this broker has loaded each of the `__transaction_state` partitions in the given leader epoch.
-pub async fn find_here(
+pub(crate) async fn find_here(
     coordinator: &TransactionCoordinator,
     partitions: &[(i32, LeaderEpoch)],
     producers: &BTreeSet<i64>,

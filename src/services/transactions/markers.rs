@@ -89,7 +89,7 @@ pub async fn append(
 
 /// Sends the markers of all transactions of a `__transaction_state` partition, for as long as this
 /// broker coordinates them in `epoch`.
-pub async fn send_markers(services: Arc<Services>, partition: i32, epoch: LeaderEpoch) {
+pub(crate) async fn send_markers(services: Arc<Services>, partition: i32, epoch: LeaderEpoch) {
     let mut rounds = JoinSet::new();
     let mut again = false;
     let mut serial = 0;

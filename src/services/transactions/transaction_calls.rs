@@ -18,7 +18,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 use transport::wire::tagged;
 
-pub const TRANSACTION_CALL: PrivateCall<TransactionCall, Encoded> = PrivateCall::new(tagged::TRANSACTION);
+pub(crate) const TRANSACTION_CALL: PrivateCall<TransactionCall, Encoded> =
+    PrivateCall::new(tagged::TRANSACTION);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A broker that serves a call makes no further one. Responses arrive in order, so two brokers could otherwise

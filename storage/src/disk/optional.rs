@@ -28,7 +28,7 @@ impl Optional {
         self.is_unsupported.load(Ordering::Relaxed)
     }
 
-    pub fn set_unsupported(&self) {
+    pub(crate) fn set_unsupported(&self) {
         self.is_unsupported.store(true, Ordering::Relaxed);
     }
 }

@@ -25,7 +25,7 @@ impl ReadBuffer {
     }
 
     /// The page-aligned part for a read of `len` bytes, at most a huge page.
-    pub fn range_for(&self, len: usize) -> Range<usize> {
+    pub(crate) fn range_for(&self, len: usize) -> Range<usize> {
         let address = self.0.as_ptr() as usize;
         let huge_page = address.next_multiple_of(HUGE_PAGE) - address;
         let start = if len > MAX_SHORT_READ { huge_page } else { huge_page + HUGE_PAGE };

@@ -91,12 +91,12 @@ impl Active {
     }
 
     /// The file if it may have unsynced bytes.
-    pub fn unsynced_file(&self) -> Option<Arc<dyn File>> {
+    pub(crate) fn unsynced_file(&self) -> Option<Arc<dyn File>> {
         self.file.clone()
     }
 
     /// Releases the file after a sync, so that the cache may close it.
-    pub fn release_file(&mut self) {
+    pub(crate) fn release_file(&mut self) {
         (self.file, self.held) = (None, None);
     }
 
@@ -114,7 +114,7 @@ impl Active {
     }
 
     /// Whether `more` requires a new segment. `jitter_ms` shortens `segment.ms`.
-    pub fn must_roll(
+    pub(crate) fn must_roll(
         &mut self,
         more: Addition,
         config: &LogConfig,
@@ -154,7 +154,7 @@ impl Active {
     }
 
     /// Whether `offset` exceeds the 31 bits that index entries have for relative offsets.
-    pub fn exceeds_offset_range(&self, offset: Offset) -> bool {
+    pub(crate) fn exceeds_offset_range(&self, offset: Offset) -> bool {
         offset - self.segment.base_offset() > i64::from(i32::MAX)
     }
 }

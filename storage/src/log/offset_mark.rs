@@ -13,11 +13,11 @@ pub(super) struct OffsetMark(pub &'static str);
 
 impl OffsetMark {
     /// See `purged`.
-    pub const PURGED_END: OffsetMark = OffsetMark("drave-purged-end");
-    pub const CLEANER_END: OffsetMark = OffsetMark("drave-cleaner-end");
-    pub const OF_COMPACTION: [OffsetMark; 2] = [OffsetMark::PURGED_END, OffsetMark::CLEANER_END];
+    pub(crate) const PURGED_END: OffsetMark = OffsetMark("drave-purged-end");
+    pub(crate) const CLEANER_END: OffsetMark = OffsetMark("drave-cleaner-end");
+    pub(crate) const OF_COMPACTION: [OffsetMark; 2] = [OffsetMark::PURGED_END, OffsetMark::CLEANER_END];
     /// The offset at which recovery last truncated the log although intact batches followed.
-    pub const INTACT_CUT: OffsetMark = OffsetMark("drave-intact-cut");
+    pub(crate) const INTACT_CUT: OffsetMark = OffsetMark("drave-intact-cut");
 
     /// `None` without the file, and `Offset::MAX` if it is damaged.
     pub fn read(self, dir: &Directory) -> io::Result<Option<Offset>> {

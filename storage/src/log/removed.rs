@@ -19,7 +19,7 @@ pub(super) struct Removed {
 
 impl Removed {
     /// Renames the files of `segment`, so that a new segment can have their names. They are unlinked at `due`.
-    pub fn rename_files(segment: &Segment, due: Mono) -> io::Result<Removed> {
+    pub(crate) fn rename_files(segment: &Segment, due: Mono) -> io::Result<Removed> {
         let mut names = Vec::new();
         for name in segment.file_names() {
             names.extend(rename_for_deletion(segment.dir(), &name)?);

@@ -84,20 +84,23 @@ impl Shared {
 
     /// Like [`Self::sync_failed`], for a file that is replaced outside of a sync. That syncs the directory too, unless
     /// it has been deleted.
-    pub fn replacement_failed(&self, error: &io::Error) {
+    pub(crate) fn replacement_failed(&self, error: &io::Error) {
         if error.kind() != io::ErrorKind::NotFound {
             self.sync_failed(error);
         }
     }
 
     /// Waits for a running sync and blocks the next one.
-    pub fn between_syncs(&self) -> MutexGuard<'_, SyncState> {
+    pub(crate) fn between_syncs(&self) -> MutexGuard<'_, SyncState> {
         self.syncing.lock()
     }
 
     /// Runs `sync` unless an earlier one failed, one at a time. The kernel reports lost bytes once and then marks their
     /// pages clean.
-    pub fn sync_alone(&self, sync: impl FnOnce(&mut SyncState) -> io::Result<()>) -> Result<(), LogError> {
+    pub(crate) fn sync_alone(
+        &self,
+        sync: impl FnOnce(&mut SyncState) -> io::Result<()>,
+    ) -> Result<(), LogError> {
         let mut state = self.syncing.lock();
         if self.has_failed() {
             return Err(LogError::Failed);

@@ -27,16 +27,16 @@ impl Pending {
         self.files.push((self.round, file, None));
     }
 
-    pub fn held_file(&mut self, file: Arc<dyn File>, held: HeldDescriptor) {
+    pub(crate) fn held_file(&mut self, file: Arc<dyn File>, held: HeldDescriptor) {
         self.files.push((self.round, file, Some(held)));
     }
 
     /// Records that a file was created, renamed or removed.
-    pub fn names_changed(&mut self) {
+    pub(crate) fn names_changed(&mut self) {
         self.names = Some(self.round);
     }
 
-    pub fn has_names(&self) -> bool {
+    pub(crate) fn has_names(&self) -> bool {
         self.names.is_some()
     }
 
@@ -46,7 +46,7 @@ impl Pending {
     }
 
     /// Invalidates running syncs after a truncation: the files that they sync may be gone.
-    pub fn invalidate_running(&mut self) {
+    pub(crate) fn invalidate_running(&mut self) {
         self.round += 1;
         self.valid_from = self.round;
     }
@@ -66,7 +66,7 @@ impl Pending {
 
     /// Starts a sync of all changes. `active` is the file of the active segment, if it has unsynced bytes, and `up_to`
     /// is the log end offset.
-    pub fn start_sync(
+    pub(crate) fn start_sync(
         &mut self,
         shared: &Arc<Shared>,
         active: Option<Arc<dyn File>>,

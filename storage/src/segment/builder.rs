@@ -45,7 +45,7 @@ impl SegmentBuilder {
         Ok(())
     }
 
-    pub fn push_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn push_bytes(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.buffer.len() + bytes.len() > WRITE_BYTES {
             self.write()?;
         }

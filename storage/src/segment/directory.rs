@@ -72,7 +72,7 @@ impl Directory {
 
     /// Opens a file. Holds the lock so that the directory is not renamed meanwhile: another log may then have the old
     /// path.
-    pub fn open_file(&self, name: &str, how: Open) -> io::Result<Arc<dyn File>> {
+    pub(crate) fn open_file(&self, name: &str, how: Open) -> io::Result<Arc<dyn File>> {
         let path = self.path.read();
         self.files().get(&path.join(name), how)
     }
@@ -83,7 +83,7 @@ impl Directory {
     }
 
     /// Renames a file. Replaces an existing one.
-    pub fn rename_file(&self, from: &str, to: &str) -> io::Result<()> {
+    pub(crate) fn rename_file(&self, from: &str, to: &str) -> io::Result<()> {
         let from = self.join(from);
         let to = self.join(to);
         self.disk().rename(&from, &to)?;

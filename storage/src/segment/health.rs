@@ -124,7 +124,7 @@ impl Health {
         self.traits.aborted == AbortedIndex::Invalid && self.damage.is_empty()
     }
 
-    pub fn damage_at(&self, offset: Offset) -> Option<&Damage> {
+    pub(crate) fn damage_at(&self, offset: Offset) -> Option<&Damage> {
         self.damage.iter().find(|damage| damage.offsets.contains(&offset))
     }
 
@@ -179,12 +179,12 @@ impl Health {
     }
 
     /// The position at which a verified read ended with `offset`.
-    pub fn cursor_at(&self, offset: Offset) -> Option<Cursor> {
+    pub(crate) fn cursor_at(&self, offset: Offset) -> Option<Cursor> {
         self.cursors.iter().find(|cursor| cursor.end_offset == Some(offset)).copied()
     }
 
     /// Records that a read from the offset `from` has ended at `to`. The oldest cursor makes room.
-    pub fn move_cursor(&mut self, from: Offset, to: Cursor) {
+    pub(crate) fn move_cursor(&mut self, from: Offset, to: Cursor) {
         self.cursors.retain(|cursor| cursor.end_offset != Some(from));
         self.cursors.truncate(MAX_CURSORS - 1);
         self.cursors.insert(0, to);

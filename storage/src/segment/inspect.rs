@@ -63,7 +63,7 @@ impl Inspection {
     }
 
     /// Whether the next batch needs a read.
-    pub fn has_used_buffer(&mut self) -> bool {
+    pub(crate) fn has_used_buffer(&mut self) -> bool {
         let at = self.position();
         let window = &self.batches.window;
         let header = window.slice(at..at + HEADER_LEN as u64).and_then(|head| BatchHeader::parse(&head).ok());
@@ -72,7 +72,7 @@ impl Inspection {
     }
 
     /// Returns the buffer to its pool for the duration of a pause.
-    pub fn release_buffer(&mut self) {
+    pub(crate) fn release_buffer(&mut self) {
         self.batches.window.clear();
     }
 

@@ -45,7 +45,7 @@ impl Recent {
     }
 
     /// The last known batch boundary at or below byte `limit`.
-    pub fn boundary(&self, limit: u64) -> Option<u64> {
+    pub(crate) fn boundary(&self, limit: u64) -> Option<u64> {
         let batches = self.batches.lock();
         let above = batches.partition_point(|batch| batch.at <= limit);
         batches.get(above.checked_sub(1)?).map(|batch| batch.at)

@@ -61,7 +61,11 @@ impl<E: IndexEntry> IndexSlot<E> {
     }
 
     /// The last entry of the prefix that `within` accepts.
-    pub fn last_where(&self, dir: &Directory, within: impl Fn(&E) -> bool) -> Result<Option<E>, IndexError> {
+    pub(crate) fn last_where(
+        &self,
+        dir: &Directory,
+        within: impl Fn(&E) -> bool,
+    ) -> Result<Option<E>, IndexError> {
         if let Some(Some(newest)) = self.in_memory(|index| index.last_where(&within)) {
             return Ok(Some(newest));
         }
@@ -75,7 +79,11 @@ impl<E: IndexEntry> IndexSlot<E> {
     }
 
     /// The first entries after the prefix that `within` accepts.
-    pub fn entries_after(&self, dir: &Directory, within: impl Fn(&E) -> bool) -> Result<Vec<E>, IndexError> {
+    pub(crate) fn entries_after(
+        &self,
+        dir: &Directory,
+        within: impl Fn(&E) -> bool,
+    ) -> Result<Vec<E>, IndexError> {
         if let Some(mut entries) =
             self.read(dir, |index| index.excerpt_around(&within, READ_AHEAD_ENTRIES))?
         {
@@ -89,7 +97,7 @@ impl<E: IndexEntry> IndexSlot<E> {
     }
 
     /// Like [`Self::entries`], but neither an open descriptor nor the page cache hides damage of the file.
-    pub fn entries_on_device(&self, dir: &Directory) -> Result<Vec<E>, IndexError> {
+    pub(crate) fn entries_on_device(&self, dir: &Directory) -> Result<Vec<E>, IndexError> {
         if self.in_memory(|index| index.entries().len() == index.len()) == Some(true) {
             return self.entries(dir);
         }
@@ -119,7 +127,11 @@ impl<E: IndexEntry> IndexSlot<E> {
         self.in_memory(select).map(|excerpt| self.read_excerpt(dir, excerpt)).transpose()
     }
 
-    pub fn read_excerpt(&self, dir: &Directory, excerpt: IndexExcerpt<E>) -> Result<Vec<E>, IndexError> {
+    pub(crate) fn read_excerpt(
+        &self,
+        dir: &Directory,
+        excerpt: IndexExcerpt<E>,
+    ) -> Result<Vec<E>, IndexError> {
         excerpt.read(self.base, || dir.open_file(&self.name, Open::Read))
     }
 

@@ -166,7 +166,7 @@ impl Verifier {
         if need > have { Err(broken(BatchError::Short { need, have })) } else { Ok(Some(header)) }
     }
 
-    pub fn verify_next(&mut self) -> Result<Option<RawBatch>, ScanError> {
+    pub(crate) fn verify_next(&mut self) -> Result<Option<RawBatch>, ScanError> {
         let Some(header) = self.peek()? else { return Ok(None) };
         if header.size() > MAX_UNCONFIRMED_BYTES {
             self.check_crc_in_pieces(&header)?;
@@ -175,7 +175,7 @@ impl Verifier {
     }
 
     /// Like [`Self::verify_next`], in bounded memory. A large batch is left in the page cache instead of the window.
-    pub fn verify_header(&mut self) -> Result<Option<BatchHeader>, ScanError> {
+    pub(crate) fn verify_header(&mut self) -> Result<Option<BatchHeader>, ScanError> {
         let Some(header) = self.peek()? else { return Ok(None) };
         if header.size() + HEADER_LEN <= MOST_LOADED {
             return self.load(header).map(|_| Some(header));
@@ -271,7 +271,7 @@ impl Verifier {
     }
 
     /// The last offset of the next batch according to the index, if the batch has an entry.
-    pub fn indexed_offset(&mut self) -> Result<Option<Offset>, ScanError> {
+    pub(crate) fn indexed_offset(&mut self) -> Result<Option<Offset>, ScanError> {
         let at = self.cursor.at;
         while self.entries.pop_front_if(|entry| u64::from(entry.position) < at).is_some() {}
         if self.entries.len() < 2 && self.index_use != IndexUse::None {

@@ -98,20 +98,6 @@ impl Story {
         joined(ids.collect(), " ")
     }
 
-    /// Commits an offset of the first partition of `lines`.
-    pub fn commit(&mut self, offset: i64) {
-        let partition = OffsetCommitRequestPartition::default().with_committed_offset(offset);
-        let topic = OffsetCommitRequestTopic::default()
-            .with_name(TopicName(text("lines")))
-            .with_partitions(vec![partition]);
-        let request = OffsetCommitRequest::default()
-            .with_group_id(GroupId(text(GROUP)))
-            .with_member_id(text("a"))
-            .with_generation_id_or_member_epoch(self.epoch)
-            .with_topics(vec![topic]);
-        assert_eq!(self.wire.call(9, &request).topics[0].partitions[0].error_code, 0);
-    }
-
     fn topics(&mut self) -> String {
         let response = self.wire.call(12, &MetadataRequest::default().with_topics(None));
         let topics = response.topics.iter().filter(|topic| !topic.is_internal);

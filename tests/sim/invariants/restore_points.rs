@@ -61,10 +61,7 @@ impl Backup {
 
     fn of(mut report: BackupReport) -> Backup {
         let summary = report.backups.remove(0);
-        Backup {
-            store_id: summary.store_id,
-            number: summary.details.expect("the details of a backup").number,
-        }
+        Backup { store_id: summary.store_id, number: summary.details.number }
     }
 
     /// The restored topic must have one of the `expected` states.

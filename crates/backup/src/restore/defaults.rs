@@ -72,7 +72,7 @@ impl RestoreDefaults {
     }
 
     /// A lower limit would give up on records that have attempts left.
-    pub fn for_share_group(&self, own: &Overrides) -> Option<(String, String)> {
+    pub(crate) fn for_share_group(&self, own: &Overrides) -> Option<(String, String)> {
         match (self.needed(Scope::Group, DELIVERY_LIMIT, own)?, self.here.own_value(MAX_DELIVERY_LIMIT)?) {
             (Value::Number(saved), Value::Number(max)) => {
                 Some((DELIVERY_LIMIT.into(), saved.min(max).to_string()))
@@ -86,7 +86,7 @@ impl RestoreDefaults {
     }
 
     /// Takes the names and own values of the topics.
-    pub fn topic_warnings(&self, topics: &[(String, Overrides)]) -> Vec<String> {
+    pub(crate) fn topic_warnings(&self, topics: &[(String, Overrides)]) -> Vec<String> {
         let mut names = BTreeMap::<String, Vec<String>>::new();
         for (name, own) in topics {
             for remark in self.remarks(own) {
@@ -128,7 +128,7 @@ impl RestoreDefaults {
     }
 
     /// Groups cannot override the retention of their offsets.
-    pub fn offsets_warning(&self) -> Option<String> {
+    pub(crate) fn offsets_warning(&self) -> Option<String> {
         let (own, saved) =
             (self.here.own_value(OFFSETS_RETENTION)?, self.original.own_value(OFFSETS_RETENTION)?);
         keeps_less(&own, &saved).then(|| {
@@ -139,7 +139,7 @@ impl RestoreDefaults {
         })
     }
 
-    pub fn share_warning(&self) -> Option<String> {
+    pub(crate) fn share_warning(&self) -> Option<String> {
         let none = Overrides::new();
         let ((key, value), saved) =
             (self.for_share_group(&none)?, self.saved(Scope::Group, DELIVERY_LIMIT, &none)?);

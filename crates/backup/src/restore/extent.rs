@@ -34,7 +34,7 @@ impl<'a> PartitionExtent<'a> {
     }
 
     /// The end of the records that split no transaction. `None` without a cut, and for damaged records.
-    pub async fn consistent_end(
+    pub(crate) async fn consistent_end(
         &self,
         log: &RemoteLog,
         found: &FoundRecords,

@@ -168,7 +168,7 @@ impl<'a> TopicLoader<'a> {
     }
 
     /// Producers take the error of a read-only topic as final, so the leaders must know before the user does.
-    pub async fn await_writable(&self) -> BackupResult<()> {
+    pub(crate) async fn await_writable(&self) -> BackupResult<()> {
         let confirm =
             |partition| retry_during_failover(move || self.ask(partition, LoadAction::Confirm, Bytes::new()));
         Ok(self

@@ -12,7 +12,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses the value of a setting, whose name gives a number its unit.
-pub fn parse_duration_or_ms(text: &str) -> Result<Duration, String> {
+pub(crate) fn parse_duration_or_ms(text: &str) -> Result<Duration, String> {
     let duration = config::parse_duration(text).ok_or(
         "expected a duration such as 30s, 1.5h, 1h30m or PT1H: numbers followed by ms, s, m, h, d or w",
     )?;

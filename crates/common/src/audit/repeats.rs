@@ -59,7 +59,7 @@ impl Repeats {
         table.add(key, event, outcome)
     }
 
-    pub fn into_counted(self) -> impl Iterator<Item = Repeat> {
+    pub(crate) fn into_counted(self) -> impl Iterator<Item = Repeat> {
         let omitted =
             [(AuditKind::Login, self.failed_logins.omitted), (AuditKind::Denied, self.denials.omitted)];
         let omitted = omitted.into_iter().filter(|(_, count)| *count > 0).map(|(kind, count)| {

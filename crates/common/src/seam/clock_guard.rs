@@ -92,12 +92,12 @@ impl ClockOffsets {
         if self.is_outvoted() { Now { wall: time_at(self.majority.load(Relaxed), now), ..now } } else { now }
     }
 
-    pub fn for_timestamps(&self, now: Now) -> Now {
+    pub(crate) fn for_timestamps(&self, now: Now) -> Now {
         let now = self.agreed(now);
         Now { wall: now.wall.max(time_at(self.trusted.load(Relaxed), now)), ..now }
     }
 
-    pub fn for_deliveries(&self, now: Now) -> Now {
+    pub(crate) fn for_deliveries(&self, now: Now) -> Now {
         let (now, steady) = (self.agreed(now), self.at_start.load(Relaxed).max(self.trusted.load(Relaxed)));
         Now { wall: now.wall.min(time_at(steady, now)), ..now }
     }

@@ -28,7 +28,7 @@ impl CommitHold {
     }
 
     /// The time at which the request is answered.
-    pub fn reply_deadline(&self) -> Option<Mono> {
+    pub(crate) fn reply_deadline(&self) -> Option<Mono> {
         self.ticket.map(|_| if self.committing.is_empty() { Mono::MIN } else { self.until })
     }
 

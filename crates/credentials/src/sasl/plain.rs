@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 pub(super) struct PlainUsers(BTreeMap<String, Digest>);
 
 impl PlainUsers {
-    pub fn password_digest(&self, user: &str) -> Option<&[u8]> {
+    pub(crate) fn password_digest(&self, user: &str) -> Option<&[u8]> {
         self.0.get(user).map(Digest::as_ref)
     }
 

@@ -261,7 +261,7 @@ impl ScramClient {
     }
 
     /// Whether the server's last message proves that it knows the credential.
-    pub fn is_authentic(&self, server_last: &[u8]) -> bool {
+    pub(crate) fn is_authentic(&self, server_last: &[u8]) -> bool {
         let expected = self.expected.as_deref().unwrap_or_default().as_bytes();
         !expected.is_empty() && verify_slices_are_equal(expected, server_last).is_ok()
     }

@@ -27,7 +27,7 @@ impl Draft {
     }
 
     /// Adds a change only if the state differs, so that a cluster without balancing never stores one.
-    pub fn change_balancer(&mut self, edit: impl FnOnce(&mut BalancerState)) {
+    pub(crate) fn change_balancer(&mut self, edit: impl FnOnce(&mut BalancerState)) {
         let mut state = BalancerState::clone(&self.image.balancer);
         edit(&mut state);
         if state != *self.image.balancer {
@@ -36,7 +36,7 @@ impl Draft {
         }
     }
 
-    pub fn into_changes(self) -> Vec<Change> {
+    pub(crate) fn into_changes(self) -> Vec<Change> {
         self.changes
     }
 }

@@ -70,7 +70,7 @@ pub(super) fn default_min_insync(policy: &Policy) -> Change {
 }
 
 impl IsrPolicy<'_> {
-    pub fn is_moved_by_balancer(&self, partition: i32) -> bool {
+    pub(crate) fn is_moved_by_balancer(&self, partition: i32) -> bool {
         self.balancer
             .is_some_and(|(state, topic)| state.moves.contains_key(&TopicPartition { topic, partition }))
     }

@@ -75,12 +75,12 @@ impl BrokerProcess {
 impl ReverseConnections {
     /// Whether the broker may run a release up to 0.6.0, which opens none. Such a broker must receive even a level that
     /// it lacks, because only then does it stop and log why.
-    pub fn may_be_lacked_by(&self, broker: BrokerId) -> bool {
+    pub(crate) fn may_be_lacked_by(&self, broker: BrokerId) -> bool {
         !self.0.are_required.load(Ordering::Relaxed)
             || self.0.joining.lock().get(&broker).is_some_and(|since| since.elapsed() >= RECONNECT_TIME)
     }
 
-    pub fn note_join(&self, member: &MemberAddress) {
+    pub(crate) fn note_join(&self, member: &MemberAddress) {
         if !member.is_controller && self.find(member, Lane::Small).is_none() {
             self.0.joining.lock().entry(member.node).or_insert_with(Instant::now);
         }

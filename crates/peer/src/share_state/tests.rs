@@ -24,7 +24,7 @@ use transport::wire::ResponseChunk;
 const LISTENER: &str = "PLAINTEXT";
 
 /// The only node of a quorum, whose brokers support share groups.
-async fn controller() -> (Metadata, BrokerConfig) {
+async fn controller() -> Metadata {
     let settings = QuorumSettings { executor: DiskExecutor::Inline, ..QuorumSettings::new(7, "/meta") };
     let (machine, images) = MetadataMachine::new();
     let disk = Arc::new(FaultDisk::new(1));
@@ -32,18 +32,18 @@ async fn controller() -> (Metadata, BrokerConfig) {
     quorum.initialize([(7, String::new())].into()).await.unwrap();
     quorum.status().wait_for(|status| status.leader_ready).await.unwrap();
     let config = BrokerConfig::new(Layers::default(), HostEnvironment::default()).unwrap();
-    let policy = Policy { config: config.clone(), max_partitions_per_request: 1 };
+    let policy = Policy { config, max_partitions_per_request: 1 };
     let fresh_id = Box::new(|| Uuid::from_u128(9));
     let env = ControllerEnv { node: BrokerId(1), policy, clock: Clock::start(), fresh_id };
     let metadata = Metadata::start(quorum, images, env, Arc::new(SingleController));
     let form = FormCluster { cluster_id: "one".into(), features: vec![], users: vec![] };
     metadata.submit(form).await.unwrap();
-    (metadata, config)
+    metadata
 }
 
 /// Brokers 1 and 2. The second one has this port.
 async fn cluster(port: u16) -> Metadata {
-    let (metadata, config) = controller().await;
+    let metadata = controller().await;
     for (id, port) in [(BrokerId(1), 1), (BrokerId(2), port)] {
         let host = "127.0.0.1".to_owned();
         let register = RegisterBroker {

@@ -39,7 +39,7 @@ struct UnsyncedTail {
 
 impl LogDurability {
     /// Records that recovery has found above the recovery point count as appended when the process started.
-    pub fn after_recovery(log: &LogView) -> LogDurability {
+    pub(crate) fn after_recovery(log: &LogView) -> LogDurability {
         let is_synced = log.synced_end_offset >= log.log_end_offset;
         LogDurability {
             unsynced: (!is_synced).then(|| UnsyncedTail { since: Mono::default(), bytes: 0 }),
@@ -58,16 +58,16 @@ impl LogDurability {
     }
 
     /// Whether an append since the last call was the first one after a sync.
-    pub fn take_new_tail(&mut self) -> bool {
+    pub(crate) fn take_new_tail(&mut self) -> bool {
         std::mem::take(&mut self.is_tail_new)
     }
 
-    pub fn unsynced_bytes(&self) -> u64 {
+    pub(crate) fn unsynced_bytes(&self) -> u64 {
         self.unsynced.map_or(0, |tail| tail.bytes)
     }
 
     /// Returns the bytes that the sync covers.
-    pub fn begin_sync(&mut self) -> u64 {
+    pub(crate) fn begin_sync(&mut self) -> u64 {
         self.unsynced.take().map_or(0, |tail| tail.bytes)
     }
 
@@ -80,46 +80,46 @@ impl LogDurability {
     }
 
     /// Makes the next sync due at once.
-    pub fn retry_sync(&mut self) {
+    pub(crate) fn retry_sync(&mut self) {
         self.unsynced = Some(UnsyncedTail { since: Mono::default(), bytes: MAX_UNSYNCED_BYTES });
     }
 
-    pub fn take_progress(&mut self) -> UncheckpointedProgress {
+    pub(crate) fn take_progress(&mut self) -> UncheckpointedProgress {
         std::mem::take(&mut self.progress)
     }
 
     /// The time at which the unsynced records exceed `max_age` or `max_bytes`.
-    pub fn sync_due(&self, max_age: Duration, max_bytes: u64) -> Option<Mono> {
+    pub(crate) fn sync_due(&self, max_age: Duration, max_bytes: u64) -> Option<Mono> {
         let UnsyncedTail { since, bytes } = self.unsynced?;
         Some(if bytes >= max_bytes { Mono::default() } else { since.plus(max_age.min(MAX_UNSYNCED_AGE)) })
     }
 
-    pub fn checkpointed_log_start(&self) -> Offset {
+    pub(crate) fn checkpointed_log_start(&self) -> Offset {
         self.checkpointed_log_start
     }
 
-    pub fn log_start_checkpointed(&mut self, log_start: Offset) {
+    pub(crate) fn log_start_checkpointed(&mut self, log_start: Offset) {
         self.checkpointed_log_start = self.checkpointed_log_start.max(log_start);
     }
 
     /// Limits the checkpoints during a truncation: the records above are about to be removed.
-    pub fn max_recovery_point(&self) -> Offset {
+    pub(crate) fn max_recovery_point(&self) -> Offset {
         self.max_recovery_point
     }
 
     /// Returns the previous limit.
-    pub fn limit_recovery_point(&mut self, limit: Offset) -> Offset {
+    pub(crate) fn limit_recovery_point(&mut self, limit: Offset) -> Offset {
         std::mem::replace(&mut self.max_recovery_point, limit)
     }
 
     /// The end of the records that the log had when it was opened. The checkpointed high watermark may be older than
     /// their commit.
-    pub fn recovered_end(&self) -> Offset {
+    pub(crate) fn recovered_end(&self) -> Offset {
         self.recovered_end
     }
 
     /// A response of the leader was applied. `is_complete`: the log reaches the leader's high watermark.
-    pub fn note_copy(&mut self, is_blank: bool, is_complete: bool, log_end: Offset) {
+    pub(crate) fn note_copy(&mut self, is_blank: bool, is_complete: bool, log_end: Offset) {
         self.copied_end = self.copied_end.or(is_complete.then_some(log_end)).filter(|_| is_blank);
     }
 

@@ -31,7 +31,7 @@ pub(super) struct ReplicaHealth {
 }
 
 impl ReplicaHealth {
-    pub fn after_recovery(has_lost_tail: bool) -> ReplicaHealth {
+    pub(crate) fn after_recovery(has_lost_tail: bool) -> ReplicaHealth {
         let tail = Mutex::new(if has_lost_tail { RecoveredTail::Unclaimed } else { RecoveredTail::Intact });
         let (has_blocked_client, conflict) = (AtomicBool::new(false), AtomicI64::new(-1));
         ReplicaHealth { faults: Mutex::default(), tail, has_blocked_client, conflict }
@@ -43,7 +43,7 @@ impl ReplicaHealth {
     }
 
     /// `None` ends the fault.
-    pub fn set_fault(&self, fault: LogFault, error: Option<String>) {
+    pub(crate) fn set_fault(&self, fault: LogFault, error: Option<String>) {
         let mut faults = self.faults.lock();
         faults.retain(|(recorded, _)| *recorded != fault);
         faults.extend(error.map(|error| (fault, error)));
@@ -54,7 +54,7 @@ impl ReplicaHealth {
     }
 
     /// `None` ends the conflict.
-    pub fn set_conflict(&self, offset: Option<Offset>) {
+    pub(crate) fn set_conflict(&self, offset: Option<Offset>) {
         self.conflict.store(offset.unwrap_or(-1), Ordering::Relaxed);
     }
 
@@ -62,11 +62,11 @@ impl ReplicaHealth {
         *self.tail.lock() != RecoveredTail::Intact
     }
 
-    pub fn has_unclaimed_tail(&self) -> bool {
+    pub(crate) fn has_unclaimed_tail(&self) -> bool {
         *self.tail.lock() == RecoveredTail::Unclaimed
     }
 
-    pub fn settle_tail(&self) {
+    pub(crate) fn settle_tail(&self) {
         let mut tail = self.tail.lock();
         if *tail == RecoveredTail::Unclaimed {
             *tail = RecoveredTail::Settled;
@@ -74,11 +74,11 @@ impl ReplicaHealth {
     }
 
     /// Damage has failed a request.
-    pub fn note_blocked_client(&self) {
+    pub(crate) fn note_blocked_client(&self) {
         self.has_blocked_client.store(true, Ordering::Relaxed);
     }
 
-    pub fn take_blocked_client(&self) -> bool {
+    pub(crate) fn take_blocked_client(&self) -> bool {
         self.has_blocked_client.swap(false, Ordering::Relaxed)
     }
 }

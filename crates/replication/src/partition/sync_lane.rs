@@ -68,7 +68,7 @@ impl SyncLane {
     }
 
     #[cfg(test)]
-    pub fn sync_due(&mut self, now: Now) {
+    pub(crate) fn sync_due(&mut self, now: Now) {
         self.waiting.extend(std::iter::from_fn(|| self.requests.try_recv().ok()));
         while let Some(sync) = self.take_due(now) {
             sync();

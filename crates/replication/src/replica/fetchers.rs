@@ -73,7 +73,7 @@ pub(super) struct FetcherSlot<L> {
 }
 
 impl<L: LeaderConnections> FetcherSlot<L> {
-    pub fn is_catch_up(&self) -> bool {
+    pub(crate) fn is_catch_up(&self) -> bool {
         self.key.is_catch_up
     }
 

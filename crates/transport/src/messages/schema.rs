@@ -181,7 +181,7 @@ pub struct Presence {
 }
 
 impl Presence {
-    pub const ALWAYS: Presence = Presence { first: 0, last: i16::MAX, tag: None, is_ignorable: false };
+    pub(crate) const ALWAYS: Presence = Presence { first: 0, last: i16::MAX, tag: None, is_ignorable: false };
 
     pub const fn since(self, first: i16) -> Presence {
         Presence { first, ..self }
@@ -195,7 +195,7 @@ impl Presence {
         Presence { tag: Some(tag), ..self }
     }
 
-    pub const fn ignorable(self) -> Presence {
+    pub(crate) const fn ignorable(self) -> Presence {
         Presence { is_ignorable: true, ..self }
     }
 
@@ -204,12 +204,12 @@ impl Presence {
     }
 
     /// Whether the version has the field, and not as a tagged one.
-    pub fn is_in_order(self, version: MessageVersion) -> bool {
+    pub(crate) fn is_in_order(self, version: MessageVersion) -> bool {
         self.tag.is_none() && self.includes(version)
     }
 
     /// Whether `tag` is that of the field. Fails if the version lacks it, as in Kafka.
-    pub fn has_tag(self, tag: u32, version: MessageVersion) -> Result<bool> {
+    pub(crate) fn has_tag(self, tag: u32, version: MessageVersion) -> Result<bool> {
         let is_own = self.tag == Some(tag);
         ensure!(!is_own || self.includes(version), "version {} has no tag {tag}", version.number);
         Ok(is_own)
@@ -269,11 +269,11 @@ impl<S: Sink> FieldWriter<'_, S> {
 }
 
 /// Reads the number of tagged fields.
-pub fn read_tag_count(buf: &mut impl ByteBuf, version: MessageVersion) -> Result<u32> {
+pub(crate) fn read_tag_count(buf: &mut impl ByteBuf, version: MessageVersion) -> Result<u32> {
     if version.is_flexible { read_varint(buf) } else { Ok(0) }
 }
 
 /// Reads the number and the length of a tagged field.
-pub fn read_tag(buf: &mut impl ByteBuf) -> Result<(u32, usize)> {
+pub(crate) fn read_tag(buf: &mut impl ByteBuf) -> Result<(u32, usize)> {
     Ok((read_varint(buf)?, read_varint(buf)? as usize))
 }

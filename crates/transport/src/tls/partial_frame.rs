@@ -65,11 +65,11 @@ impl PartialFrame {
     }
 
     /// Must be given all bytes that the TLS session takes, from the first on.
-    pub fn note_ciphertext(&mut self, bytes: &[u8]) {
+    pub(crate) fn note_ciphertext(&mut self, bytes: &[u8]) {
         self.record.advance(bytes);
     }
 
-    pub fn note_plaintext(&mut self, bytes: usize) {
+    pub(crate) fn note_plaintext(&mut self, bytes: usize) {
         self.missing = self.missing.saturating_sub(bytes);
     }
 

@@ -63,12 +63,12 @@ pub fn named_record(key: &SharePartitionKey, letter: &Record<'_>) -> Option<Offs
     own_header(letter, "offset").filter(|_| is_same)?.parse().ok()
 }
 
-pub fn record_hash(hasher: &RandomState, record: &Record<'_>) -> u64 {
+pub(crate) fn record_hash(hasher: &RandomState, record: &Record<'_>) -> u64 {
     hasher.hash_one((record.timestamp, record.key, record.value, Vec::from_iter(record.headers)))
 }
 
 /// The [`record_hash`] of the record in a dead letter. `None` if it contains none.
-pub fn content_hash(hasher: &RandomState, letter: &Record<'_>) -> Option<u64> {
+pub(crate) fn content_hash(hasher: &RandomState, letter: &Record<'_>) -> Option<u64> {
     let (timestamp, headers) = copied_fields(letter.headers)?;
     Some(hasher.hash_one((timestamp, letter.key, letter.value, headers)))
 }

@@ -114,7 +114,7 @@ impl LetterCollector {
 }
 
 /// The key for requests to the leader of a partition for dead letters.
-pub fn letters_key(at: TopicPartition) -> SharePartitionKey {
+pub(crate) fn letters_key(at: TopicPartition) -> SharePartitionKey {
     SharePartitionKey { group: String::new(), partition: at }
 }
 
@@ -146,7 +146,7 @@ pub async fn find(
 }
 
 /// The number of records in a span whose dead letters still exist. `None` if they cannot be read.
-pub async fn count_span(
+pub(crate) async fn count_span(
     leaders: &ShareStateClient,
     key: &SharePartitionKey,
     span: GivenUpRange,

@@ -38,7 +38,7 @@ pub(super) struct Account {
 }
 
 impl FairQueue {
-    pub fn has_waiting(&self) -> bool {
+    pub(crate) fn has_waiting(&self) -> bool {
         !self.waiting.is_empty()
     }
 

@@ -93,7 +93,7 @@ impl IndexCheck {
         })
     }
 
-    pub fn index_use(&self) -> IndexUse {
+    pub(crate) fn index_use(&self) -> IndexUse {
         match (&self.offsets.name, &self.offsets.fault) {
             (Some(_), None) if self.traits.indexes_gaps => IndexUse::Strict,
             (Some(_), None) => IndexUse::Hint,

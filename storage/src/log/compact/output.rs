@@ -61,7 +61,7 @@ impl<'a> Output<'a> {
 
     /// Continues with a source segment that ends at `end`: in the current new segment if the configuration allows its
     /// size and the times of its records, otherwise in another.
-    pub fn begin_source(&mut self, source: &Segment, end: Offset) -> Result<(), CompactionError> {
+    pub(crate) fn begin_source(&mut self, source: &Segment, end: Offset) -> Result<(), CompactionError> {
         self.source = SegmentTimes::of(source).inspect_err(|error| source.note_error(error))?;
         let can_merge = self.can_merge(source, self.source, end);
         match self.current.as_mut().filter(|_| can_merge) {
@@ -72,7 +72,7 @@ impl<'a> Output<'a> {
     }
 
     /// Whether the output has the size of a segment, and would continue with a new one for this source.
-    pub fn is_full_before(&self, source: &Segment, end: Offset) -> bool {
+    pub(crate) fn is_full_before(&self, source: &Segment, end: Offset) -> bool {
         self.bytes >= u64::from(self.config.segment_bytes)
             && SegmentTimes::of(source).is_ok_and(|times| !self.can_merge(source, times, end))
     }

@@ -52,7 +52,7 @@ impl SegmentTimes {
     /// The limit applies to the first record: between the newest records of two segments, each round would add
     /// `segment.ms` to the life of the same records. Records without a timestamp are never merged: their age is unknown
     /// once they share a file with newer ones.
-    pub fn can_merge(self, next: SegmentTimes, config: &LogConfig, now: Wall) -> bool {
+    pub(crate) fn can_merge(self, next: SegmentTimes, config: &LogConfig, now: Wall) -> bool {
         let (Some(own), Some(next)) = (self.records, next.records) else { return true };
         let has_expired = |times: RecordTimes| config.has_expired(times.newest, now);
         let covered = own.newest.max(next.newest).saturating_sub(own.first.min(next.first));

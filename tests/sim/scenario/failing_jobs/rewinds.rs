@@ -71,7 +71,7 @@ impl Run {
         (0..self.world.places.len()).for_each(|at| self.world.kill(at));
         self.client = self.start_standby(seed);
         let summary = report.backups.remove(0);
-        let backup = Some(summary.details.expect("the details of a backup").number);
+        let backup = Some(summary.details.number);
         let options = RestoreOptions { from: Some(summary.store_id), backup, ..RestoreOptions::default() };
         let restored = self.world.complete(backup_job(&self.client, BackupOperation::Restore(options)));
         restored.expect("the restore succeeds");

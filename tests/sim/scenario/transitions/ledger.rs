@@ -3,7 +3,7 @@
 use super::observation::Observation;
 use super::requests::Transaction;
 use super::usage::{BILLING, DEAD_LETTERS, PROFILES, REMINDERS, WORKERS};
-use cli::ConfigOwner;
+use ::client::ConfigOwner;
 use common::mirror::{DifferenceEffect, DifferenceKind, MirrorDifference, MirrorReport};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -6,7 +6,7 @@ use super::requests::{self, NewRecord, Transaction};
 use crate::client::{committer, profiles};
 use crate::random::choose;
 use crate::scenario::schemas;
-use cli::ConfigOwner;
+use ::client::ConfigOwner;
 use serde_json::json;
 use std::io;
 

@@ -81,7 +81,7 @@ impl KerberosAcceptor {
 
 impl KerberosExchange {
     /// The offer, if the client still waits for it.
-    pub fn take_offer(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn take_offer(&mut self) -> Option<Vec<u8>> {
         self.offer.take()
     }
 

@@ -285,7 +285,7 @@ impl GssContext {
     }
 
     /// A step of the client. `received` is empty at first.
-    pub fn initiate(
+    pub(crate) fn initiate(
         &mut self,
         own: &GssCredential,
         to: &GssService,

@@ -40,7 +40,7 @@ impl TicketSet {
         Ok(GssCredential::acquire(GssUsage::Initiate, principal, &store)?.0)
     }
 
-    pub fn add_host(&self, host: &str, lifetime: Duration) {
+    pub(crate) fn add_host(&self, host: &str, lifetime: Duration) {
         self.hosts.lock().insert(host.to_owned(), Instant::now() + lifetime);
     }
 

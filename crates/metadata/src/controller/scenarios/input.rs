@@ -25,7 +25,7 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
             world.submit(command, |epoch| format!("epoch {epoch}\n"))
         }
         "update-features" => {
-            let command = update_features(&words, &items, world);
+            let command = update_features(&words, &items);
             world.submit(command, output::updated)
         }
         "unfence" => world.submit(UnfenceBroker { id: broker(&words), epoch: epoch(&words, world) }, nothing),
@@ -366,7 +366,7 @@ fn form(words: &Words<'_>) -> FormCluster {
 }
 
 /// `upgrade metadata.version=30`. An item is a controller; if it is `silent`, it has not reported its features.
-fn update_features(words: &Words<'_>, items: &[Words<'_>], world: &World) -> UpdateFeatures {
+fn update_features(words: &Words<'_>, items: &[Words<'_>]) -> UpdateFeatures {
     let direction = match words.0[0] {
         "upgrade" => UpdateDirection::Upgrade,
         "downgrade" => UpdateDirection::SafeDowngrade,
@@ -378,7 +378,7 @@ fn update_features(words: &Words<'_>, items: &[Words<'_>], world: &World) -> Upd
         Some(FeatureUpdate { name: name.into(), level: level.parse().expect("a level"), direction })
     };
     let controller = |item: &Words<'_>| {
-        let supported = (!item.has("silent")).then(|| features(item, world));
+        let supported = (!item.has("silent")).then(|| features(item));
         ControllerFeatures { node: broker(item), supported }
     };
     UpdateFeatures {
@@ -389,7 +389,7 @@ fn update_features(words: &Words<'_>, items: &[Words<'_>], world: &World) -> Upd
 }
 
 /// The features of a node: those of this release, or those of the first one if it is `old`.
-fn features(words: &Words<'_>, world: &World) -> Vec<SupportedFeature> {
+fn features(words: &Words<'_>) -> Vec<SupportedFeature> {
     if !words.has("old") {
         return features::supported();
     }
@@ -415,7 +415,7 @@ fn register(words: &Words<'_>, world: &World) -> RegisterBroker {
         }],
         rack: words.value("rack").map(str::to_owned),
         directories: directories(dirs),
-        features: features(words, world),
+        features: features(words),
         boot_id: "boot".into(),
         start: directories(crashed).into(),
         copied_directories: if words.has("copied") { directories(dirs) } else { vec![] },

@@ -110,7 +110,7 @@ impl<'a> ReplicaBackup<'a> {
     }
 
     /// The number of the running backup, and the offset from which no record may replace an earlier one.
-    pub fn cleaner_limit(&self) -> Option<(u64, Offset)> {
+    pub(crate) fn cleaner_limit(&self) -> Option<(u64, Offset)> {
         let cut = self.state.lock().cut?;
         let is_valid = cut.epoch == self.replica.published.current().leader_epoch
             && cut.since.elapsed() < MAX_RESERVATION
@@ -119,12 +119,12 @@ impl<'a> ReplicaBackup<'a> {
     }
 
     /// The offset from which the records must stay on disk.
-    pub fn first_needed(&self) -> Option<Offset> {
+    pub(crate) fn first_needed(&self) -> Option<Offset> {
         Some(self.reservation()?.start.max(self.tier.log.view().map_or(0, |remote| remote.end)))
     }
 
     /// Extends `view` by the reserved records that are deleted. `None` if there are none.
-    pub fn with_reserved(&self, view: &LogView) -> Option<LogView> {
+    pub(crate) fn with_reserved(&self, view: &LogView) -> Option<LogView> {
         let reserved = self.reservation().filter(|reserved| reserved.start < view.log_start_offset)?;
         let (mut wider, mut epochs) = (view.clone(), reserved.epochs);
         if let Some(own) =
@@ -151,7 +151,7 @@ impl<'a> ReplicaBackup<'a> {
     }
 
     /// The request with its goal.
-    pub fn unanswered_pin(&self, epoch: LeaderEpoch) -> Option<(PinRequest, Offset)> {
+    pub(crate) fn unanswered_pin(&self, epoch: LeaderEpoch) -> Option<(PinRequest, Offset)> {
         let state = self.state.lock();
         let request = state.request.filter(|request| request.epoch == epoch && state.pinned.is_none())?;
         self.is_running(request.number).then_some((request, state.goal))
@@ -163,17 +163,17 @@ impl<'a> ReplicaBackup<'a> {
     }
 
     /// Lets no round of compaction begin until the running backup has its manifest, so that the uploads can finish.
-    pub fn hold_cleaner(&self) {
+    pub(crate) fn hold_cleaner(&self) {
         let mut state = self.state.lock();
         state.disturbed = state.request.map(|request| request.number);
     }
 
-    pub fn holds_cleaner(&self) -> bool {
+    pub(crate) fn holds_cleaner(&self) -> bool {
         let state = self.state.lock();
         state.pinned.is_none() && state.disturbed.is_some_and(|number| self.is_running(number))
     }
 
-    pub fn answer_pin(&self, request: PinRequest, pinned: PinnedLog) {
+    pub(crate) fn answer_pin(&self, request: PinRequest, pinned: PinnedLog) {
         let mut state = self.state.lock();
         if state.request == Some(request) {
             state.pinned = Some(pinned);

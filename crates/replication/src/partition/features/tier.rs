@@ -70,15 +70,15 @@ pub struct TierUsage {
 }
 
 impl ReplicaTier {
-    pub fn due_end(&self) -> Offset {
+    pub(crate) fn due_end(&self) -> Offset {
         self.progress.lock().due_end
     }
 
-    pub fn backup_end(&self) -> Offset {
+    pub(crate) fn backup_end(&self) -> Offset {
         self.progress.lock().backup_end
     }
 
-    pub fn set_verified(&self, verified: (LeaderEpoch, Offset)) {
+    pub(crate) fn set_verified(&self, verified: (LeaderEpoch, Offset)) {
         self.progress.lock().verified = verified;
     }
 
@@ -87,7 +87,7 @@ impl ReplicaTier {
         std::mem::take(&mut self.progress.lock().has_new_aborts)
     }
 
-    pub fn take_skip(&self) -> Option<(FetchedAt, Offset)> {
+    pub(crate) fn take_skip(&self) -> Option<(FetchedAt, Offset)> {
         self.progress.lock().skip.take()
     }
 }

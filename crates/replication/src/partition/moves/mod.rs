@@ -99,7 +99,7 @@ impl Move {
     }
 
     /// Takes the copy if it is published: then it has every acknowledged record.
-    pub fn take_published(&self) -> Option<LogCopy> {
+    pub(crate) fn take_published(&self) -> Option<LogCopy> {
         let mut copy = self.copy.lock();
         copy.take_if(|_| self.is_published.load(Ordering::Acquire))
     }

@@ -98,7 +98,7 @@ impl MoveProgress {
         self.has_failed = true;
     }
 
-    pub fn request_sent(&mut self) {
+    pub(crate) fn request_sent(&mut self) {
         self.has_request = true;
     }
 

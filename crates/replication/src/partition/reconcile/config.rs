@@ -59,7 +59,7 @@ impl TopicSettings {
         if let Some(known) = resolved.by_name.get(topic) {
             return known.clone();
         }
-        let mut settings = self.resolve(image, &own);
+        let mut settings = self.resolve(&own);
         if stays_on_disk(topic) {
             settings.keep_on_disk();
         }
@@ -72,7 +72,7 @@ impl TopicSettings {
         resolved.by_name.entry(topic.to_owned()).or_insert(Arc::new(settings)).clone()
     }
 
-    pub fn balancer_rate(&self) -> i64 {
+    pub(crate) fn balancer_rate(&self) -> i64 {
         self.effective.balancer.max_bytes_per_second
     }
 
@@ -98,7 +98,7 @@ impl TopicSettings {
     }
 
     /// Applies a lower `min.insync.replicas`, once the partitions have their roles in the same image.
-    pub fn relax(&mut self, table: &PartitionTable) {
+    pub(crate) fn relax(&mut self, table: &PartitionTable) {
         let replicas = std::mem::take(&mut self.stricter).into_iter().flat_map(|at| table.get(at));
         replicas.for_each(|replica| replica.lower_min_insync());
     }
@@ -138,11 +138,11 @@ impl TopicSettings {
         throttles.follower.set_rate(rates.follower, now);
         table.moves().throttle.set_rate(rates.log_dir_moves, now);
         table.cleaner_config().send_replace(self.effective.cleaner.clone());
-        self.defaults = Arc::new(self.resolve(image, &Overrides::new()));
+        self.defaults = Arc::new(self.resolve(&Overrides::new()));
         self.resolved = Mutex::default();
     }
 
-    fn resolve(&self, image: &MetadataImage, own: &Overrides) -> ReplicaSettings {
+    fn resolve(&self, own: &Overrides) -> ReplicaSettings {
         let topic = TopicConfig::resolve(&self.effective, own);
         let mut settings = ReplicaSettings::of(&topic, self.effective.log_maintenance.producer_id_expiration);
         settings.backup_copy = BackupCopy::of(&topic, self.effective.remote_storage.stores_all_topics());

@@ -84,11 +84,11 @@ impl DiskInventory {
     }
 
     /// Broker epoch in which the directory was cleanly shut down, if it was.
-    pub fn clean_epoch(&self, dir: &DirHandle) -> Option<BrokerEpoch> {
+    pub(crate) fn clean_epoch(&self, dir: &DirHandle) -> Option<BrokerEpoch> {
         self.checkpoints.get(&dir.id())?.clean_epoch
     }
 
-    pub fn note_all_writes_kept(&mut self, dir: &DirHandle) {
+    pub(crate) fn note_all_writes_kept(&mut self, dir: &DirHandle) {
         self.checkpoints.entry(dir.id()).or_default().has_all_writes = true;
     }
 
@@ -113,7 +113,7 @@ impl DiskInventory {
     }
 
     /// Replaces the checkpointed offsets of `name`: its log was moved to `dir`.
-    pub fn set_rows(&mut self, dir: Uuid, name: &PartitionName, marked: CheckpointValues) {
+    pub(crate) fn set_rows(&mut self, dir: Uuid, name: &PartitionName, marked: CheckpointValues) {
         let checkpoints = self.checkpoints.entry(dir).or_default();
         checkpoints.recovery_points.insert(name.clone(), marked.recovery_point);
         checkpoints.high_watermarks.insert(name.clone(), marked.high_watermark);
@@ -122,12 +122,12 @@ impl DiskInventory {
     }
 
     /// The partition directories. Empty on later calls.
-    pub fn take_found(&mut self) -> Vec<FoundPartition> {
+    pub(crate) fn take_found(&mut self) -> Vec<FoundPartition> {
         std::mem::take(&mut self.found)
     }
 
     /// Checkpoint rows without a log in `found`.
-    pub fn rows_without_log(&self, found: &[FoundPartition]) -> BTreeSet<(Uuid, PartitionName)> {
+    pub(crate) fn rows_without_log(&self, found: &[FoundPartition]) -> BTreeSet<(Uuid, PartitionName)> {
         let current = found.iter().filter(|found| found.kind == DirKind::Current && !found.is_unidentified);
         let current: HashSet<(Uuid, &PartitionName)> =
             current.map(|found| (found.dir.id(), &found.name)).collect();
@@ -138,7 +138,7 @@ impl DiskInventory {
     }
 
     /// Drops the checkpointed offsets of `name`: its log was removed.
-    pub fn remove_rows(&mut self, dir: Uuid, name: &PartitionName) {
+    pub(crate) fn remove_rows(&mut self, dir: Uuid, name: &PartitionName) {
         if let Some(checkpoints) = self.checkpoints.get_mut(&dir) {
             let Checkpoints { recovery_points, high_watermarks, log_starts, compacted_ends, .. } =
                 checkpoints;
@@ -149,7 +149,7 @@ impl DiskInventory {
     }
 
     /// Logs opened from now on are new: the checkpoints found at startup do not apply to them.
-    pub fn discard_checkpoints(&mut self) {
+    pub(crate) fn discard_checkpoints(&mut self) {
         self.checkpoints.clear();
     }
 }

@@ -26,7 +26,7 @@ pub(super) struct RemovedPartition {
 }
 
 impl RemovedPartition {
-    pub fn open_log(&self) -> Option<&Arc<Replica>> {
+    pub(crate) fn open_log(&self) -> Option<&Arc<Replica>> {
         match &self.slot {
             PartitionSlot::Open(replica) => Some(replica),
             PartitionSlot::Offline(_) => None,

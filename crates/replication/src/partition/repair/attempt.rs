@@ -314,7 +314,7 @@ impl Attempt {
         .await
     }
 
-    pub async fn read_own(&self, offsets: Range<Offset>) -> Result<StoredRange, RepairError> {
+    pub(crate) async fn read_own(&self, offsets: Range<Offset>) -> Result<StoredRange, RepairError> {
         self.blocking(|replica| replica.reader().read_stored(offsets)).await.map_err(|error| match error {
             ReadError::Io(error) => error.into(),
             _ => RepairError::Changed,

@@ -72,7 +72,7 @@ impl<'a> PeerLog<'a> {
 
     /// Removes the aborted batches of the last read that this replica's compaction has forgotten. They would become
     /// visible without their markers and index entries.
-    pub async fn drop_forgotten(
+    pub(crate) async fn drop_forgotten(
         &self,
         found: &mut Vec<RawBatch>,
         compacted_end: Offset,

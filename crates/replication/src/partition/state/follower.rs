@@ -88,7 +88,7 @@ impl FollowerState {
     }
 
     /// An ISR member at the start of a leader epoch. It counts as caught up now.
-    pub fn isr_member(broker_epoch: BrokerEpoch, log_end: Offset, now: Mono) -> FollowerState {
+    pub(crate) fn isr_member(broker_epoch: BrokerEpoch, log_end: Offset, now: Mono) -> FollowerState {
         let last_fetch = Some((now, log_end));
         FollowerState {
             last_fetch,
@@ -118,7 +118,7 @@ impl FollowerState {
     }
 
     /// It has all records that the log had at that time.
-    pub fn was_caught_up(&mut self, at: Option<Mono>) {
+    pub(crate) fn was_caught_up(&mut self, at: Option<Mono>) {
         self.caught_up_at = self.caught_up_at.max(at);
     }
 
@@ -135,7 +135,7 @@ impl FollowerState {
     }
 
     /// Whether it was removed for its speed, and has not caught up since. It would be removed again at once.
-    pub fn is_still_too_slow(&self) -> bool {
+    pub(crate) fn is_still_too_slow(&self) -> bool {
         matches!(self.removed_for, Some(IsrReason::Lagging | IsrReason::Slower)) && !self.is_keeping_up
     }
 
@@ -149,7 +149,7 @@ impl FollowerState {
     }
 
     /// Call this before records are appended at `log_end`, or when the follower has to fetch this partition again.
-    pub fn set_active(&mut self, log_end: Offset) {
+    pub(crate) fn set_active(&mut self, log_end: Offset) {
         if let Some(last) = self.idle.take().map(|last_fetch| last_fetch.at()) {
             self.was_caught_up(Some(last));
             self.last_fetch = Some((last, log_end));
@@ -157,12 +157,12 @@ impl FollowerState {
     }
 
     /// When it was last known to be caught up.
-    pub fn caught_up_at(&self) -> Option<Mono> {
+    pub(crate) fn caught_up_at(&self) -> Option<Mono> {
         self.caught_up_at.max(self.idle.as_ref().map(|last_fetch| last_fetch.at()))
     }
 
     /// `Mono::MIN` before the first fetch. On a stream, the time at which the last acknowledged frame was sent.
-    pub fn last_fetch_at(&self) -> Mono {
+    pub(crate) fn last_fetch_at(&self) -> Mono {
         if let Some(stream) = &self.stream {
             return stream.followed_at();
         }
@@ -183,7 +183,7 @@ impl FollowerState {
         }
     }
 
-    pub fn exceeded_limit(&self, log_end: Offset, now: Mono, limits: LagLimits) -> Option<IsrReason> {
+    pub(crate) fn exceeded_limit(&self, log_end: Offset, now: Mono, limits: LagLimits) -> Option<IsrReason> {
         let lag = self.lag(log_end, now);
         if lag.min(now.since(self.progress_at)) > limits.silence {
             Some(IsrReason::Silent)
@@ -194,7 +194,7 @@ impl FollowerState {
 
     /// Records that it is much slower than another follower, and returns for how long. Short breaks do not count: a
     /// producer that waits for each burst lets it catch up.
-    pub fn note_slower(&mut self, now: Mono, limits: LagLimits) -> Duration {
+    pub(crate) fn note_slower(&mut self, now: Mono, limits: LagLimits) -> Duration {
         let (first, last) = self.slower;
         let continues = last > Mono::MIN && now.since(last) <= 2 * limits.silence;
         self.slower = (if continues { first } else { now }, now);

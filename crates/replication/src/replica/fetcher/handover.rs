@@ -26,7 +26,7 @@ impl<L: LeaderConnections> Handover<L> {
         Handover { slot, leaving: BTreeSet::new(), due: None }
     }
 
-    pub fn has_only_replicas_in_sync(&self) -> bool {
+    pub(crate) fn has_only_replicas_in_sync(&self) -> bool {
         !self.slot.is_catch_up() && self.leaving.is_empty()
     }
 
@@ -47,7 +47,7 @@ impl<L: LeaderConnections> Handover<L> {
 
     /// Hands over the partitions that are due and `ready`, and returns them. `has_commands` is that of
     /// [`FetcherSlot::hand_over`].
-    pub fn run_if_due(
+    pub(crate) fn run_if_due(
         &self,
         ready: impl Fn(&TopicPartition) -> Option<(Arc<Replica>, LeaderEpoch)>,
         has_commands: impl FnOnce() -> bool,

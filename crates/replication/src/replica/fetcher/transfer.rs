@@ -29,7 +29,7 @@ struct TransferState {
 
 impl Transfer {
     /// Records that a long response is arriving. Returns the new partitions that wait for its end.
-    pub fn progressed(&self) -> Vec<TopicPartition> {
+    pub(crate) fn progressed(&self) -> Vec<TopicPartition> {
         let mut state = self.0.lock();
         state.is_long = true;
         state.new_partitions.clone()

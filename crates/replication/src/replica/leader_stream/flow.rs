@@ -76,11 +76,11 @@ impl Flow {
         self.window.as_ref().is_some_and(|window| window.is_open(Instant::now()))
     }
 
-    pub fn is_probing(&self) -> bool {
+    pub(crate) fn is_probing(&self) -> bool {
         self.window.as_ref().is_some_and(StreamWindow::is_probing)
     }
 
-    pub fn frame_bytes(&self) -> usize {
+    pub(crate) fn frame_bytes(&self) -> usize {
         self.window.as_ref().map_or(self.max_frame_bytes, StreamWindow::frame_bytes)
     }
 

@@ -104,7 +104,7 @@ impl StreamedPartitions {
     }
 
     /// Changed offsets do not wait for the next records.
-    pub fn send_offsets_soon(&mut self) {
+    pub(crate) fn send_offsets_soon(&mut self) {
         self.has_backlog = true;
     }
 
@@ -114,7 +114,7 @@ impl StreamedPartitions {
     }
 
     /// Records have reached the follower after `delay`. It is not silent for the partitions queued behind them.
-    pub fn records_arrived(&mut self, delay: Duration, now: Mono) {
+    pub(crate) fn records_arrived(&mut self, delay: Duration, now: Mono) {
         if delay >= LONG_DELAY && self.reported_at.is_none_or(|at| now.since(at) >= LONG_DELAY) {
             self.reported_at = Some(now);
             self.replicas().for_each(|replica| replica.follower_receives(self.follower, now));

@@ -52,11 +52,11 @@ impl FrameSender {
         self.connection = Some((connection, clock));
     }
 
-    pub fn may_send(&self) -> bool {
+    pub(crate) fn may_send(&self) -> bool {
         !self.is_closed && self.flow.is_open()
     }
 
-    pub fn set_due(&mut self) {
+    pub(crate) fn set_due(&mut self) {
         self.is_due = true;
     }
 
@@ -66,7 +66,7 @@ impl FrameSender {
     }
 
     /// Sends frames from the task of an append. Returns false if the task of the connection has to continue.
-    pub fn send_inline(&mut self) -> bool {
+    pub(crate) fn send_inline(&mut self) -> bool {
         // The socket remembers only one waker, which must remain that of the waiting task.
         if self.is_flushed
             && let Poll::Ready(Err(error)) = self.poll_send(&mut Context::from_waker(Waker::noop()))
@@ -77,7 +77,7 @@ impl FrameSender {
     }
 
     /// Sends frames while there are changes, and the flow allows. Ready once the socket has taken them.
-    pub fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         self.failure.take().map_or(Ok(()), Err)?;
         loop {
             if let Some((connection, _)) = self.connection.as_mut().filter(|_| !self.is_flushed) {

@@ -104,12 +104,12 @@ impl StreamWindow {
     }
 
     /// Whether the next frame has to be empty, and is due as soon as the window is open.
-    pub fn is_probing(&self) -> bool {
+    pub(crate) fn is_probing(&self) -> bool {
         self.is_probing
     }
 
     /// The bytes of a backlog that the next frame should have.
-    pub fn frame_bytes(&self) -> usize {
+    pub(crate) fn frame_bytes(&self) -> usize {
         if self.round_trip < LONG_LINK { self.max_frame_bytes } else { self.max_bytes() / BULK_FRAMES }
     }
 

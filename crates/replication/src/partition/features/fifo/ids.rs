@@ -62,7 +62,7 @@ impl RecentIds {
         self.remembered.front().map(|id| id.original.offset)
     }
 
-    pub fn fits_budget(&self, more: usize) -> bool {
+    pub(crate) fn fits_budget(&self, more: usize) -> bool {
         self.budget.used.load(Relaxed) + more <= self.budget.limit
     }
 

@@ -50,7 +50,7 @@ impl Removal {
 
     /// A broker may learn of a release long after it. The other copies must still be there: in the ISR, and not
     /// replaced by an unclean election after the index `since`.
-    pub fn unless_outdated(
+    pub(crate) fn unless_outdated(
         self,
         at: TopicPartition,
         me: BrokerId,
@@ -62,7 +62,7 @@ impl Removal {
         if may_be_lost && partition.replica_on(me).is_none() { Removal::Unknown } else { self }
     }
 
-    pub fn deletion_if(is_proven: bool, reason: DeletionReason) -> Removal {
+    pub(crate) fn deletion_if(is_proven: bool, reason: DeletionReason) -> Removal {
         if is_proven { Removal::Deletion(reason) } else { Removal::Unknown }
     }
 }

@@ -87,7 +87,7 @@ impl LogDeletion {
         LogDeletion { reason, epoch, log_end: None }
     }
 
-    pub fn in_any_epoch(reason: DeletionReason) -> LogDeletion {
+    pub(crate) fn in_any_epoch(reason: DeletionReason) -> LogDeletion {
         LogDeletion::in_epoch(reason, LeaderEpoch::NONE)
     }
 }
