@@ -5,7 +5,6 @@ use crate::support::broker::Broker;
 use crate::support::process::{coordinated, poll};
 use crate::support::wire::{Wire, text};
 use std::collections::BTreeSet;
-use transport::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use transport::messages::streams_group_heartbeat_request::{
     Endpoint, KeyValue, Subtopology, TopicInfo, Topology,
 };
