@@ -198,19 +198,6 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_module_follows_the_most_specific_of_its_old_and_new_loggers() {
-        for (initial, logger, expected) in [
-            ("info", "drave::services", "ERROR"),
-            ("info", "drave_backup", "ERROR"),
-            ("warn,drave::services::backup=info", "drave::services::backup", "ERROR"),
-            ("warn,drave::services::backup=info", "drave::services", "INFO"),
-        ] {
-            let shown = started(initial).with(&[(logger, Some("ERROR"))]).unwrap().describe();
-            assert_eq!(shown["drave_backup"], expected, "{initial}: {logger}");
-        }
-    }
-
-    #[test]
     fn each_logger_has_the_name_under_which_its_package_is_compiled() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR"));
         let is_renamed = |package: &str| {

@@ -346,6 +346,8 @@ async fn a_controller_sends_heartbeats_during_a_long_decision_and_resigns_if_it_
 /// Starts a node whose log has what an earlier release has left: a cluster at this level of `drave.version`.
 async fn node_at_level(level: i16) -> Node {
     let node = Node::lead(Arc::new(FaultDisk::new(1))).await;
+    // The controller's own first entry must not come between this one and its predecessor.
+    node.metadata.watch().wait_for(|image| image.controller.is_some()).await.expect("a running quorum");
     let changes = vec![
         Change::ClusterFormed(ClusterFormed { cluster_id: "old".into() }),
         Change::feature_level(features::METADATA_VERSION, 29),

@@ -5,8 +5,9 @@
 //!   BROKER_EPOCH PHASE [TOPIC_ID PARTITION OFFSET]
 //!   TOPIC_ID PARTITION                                 for each transactional log
 //! ```
-//! `BROKER_EPOCH` is `-`, unless release 0.8.0 wrote the file below `drave.version` 10. Release 0.7.0 could then use the
-//! directory again, and left the file alone. So such a file is valid only if the directory was last used in that epoch.
+//! `BROKER_EPOCH` is `-`, unless release 0.8.0 wrote the file below `drave.version` 10. Release 0.7.0 could then use
+//! the directory again, and left the file alone. So such a file is valid only if the directory was last used in that
+//! epoch.
 
 use super::walk::LogPart;
 use common::types::{Offset, TopicPartition};

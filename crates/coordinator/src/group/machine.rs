@@ -9,7 +9,7 @@ use super::consumer::ConsumerProtocolGroup;
 use super::history::RebalanceHistory;
 use super::memory::MemoryRefusals;
 use super::offsets::GroupOffsets;
-use super::records::{GroupEvent, GroupMetadata, Removed};
+use super::records::{GroupEvent, GroupMetadata, RemovedState};
 use super::share::ShareWorkQueue;
 use super::step::GroupStep;
 use super::streams::reported::StateReports;
@@ -331,7 +331,7 @@ impl GroupMachine {
         &mut self,
         group: &str,
         event: &GroupEvent,
-        removed: Option<Removed<'_>>,
+        removed: Option<RemovedState<'_>>,
         new_group: impl FnOnce(&mut Self) -> AnyGroup,
     ) {
         let exists = self.group(group).is_some_and(|found| found.is_changed_by(event));
@@ -345,9 +345,9 @@ impl GroupMachine {
         }
         self.change_group(group, |found| found.apply_change(event));
         match removed {
-            Some(Removed::Member(member)) => self.member_timers.cancel_all(group, member),
-            Some(Removed::Group) => self.forget_group(group),
-            Some(Removed::Part) | None => {}
+            Some(RemovedState::Member(member)) => self.member_timers.cancel_all(group, member),
+            Some(RemovedState::Group) => self.forget_group(group),
+            Some(RemovedState::Part) | None => {}
         }
     }
 

@@ -35,7 +35,7 @@ pub(super) fn check_lengths<'a>(mut strings: impl Iterator<Item = &'a String>) -
 
 /// The subject of a tombstone of a consumer, share or streams group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Removed<'a> {
+pub(super) enum RemovedState<'a> {
     /// The epoch is the last record of a group to go.
     Group,
     Member(&'a str),

@@ -96,22 +96,9 @@ impl Cluster {
         let epoch = |id| self.image.brokers.get(id).map_or(BrokerEpoch::NONE, |broker| broker.epoch);
         let topic = |name: u8| format!("t{name}");
         match step {
-            Step::Register { id, crashed, dirs } => self.submit(RegisterBroker {
-                start: if crashed {
-                    PreviousShutdown::Unclean(dirs.clone().map(|dir| directory(id, dir)).collect())
-                } else {
-                    PreviousShutdown::Clean
-                },
-                directory_epochs: vec![],
-                copied_directories: vec![],
-                id,
-                incarnation: Uuid::from_u128(u128::from(self.image.last_entry)),
-                listeners: Vec::new(),
-                rack: (id.0 > 2).then(|| "far".into()),
-                directories: dirs.map(|dir| directory(id, dir)).collect(),
-                features: features::supported(),
-                boot_id: "boot".into(),
-            }),
+            Step::Register { id, crashed, dirs } => {
+                self.submit(registration(&self.image, id, crashed, dirs.collect()))
+            }
             Step::Fence { id } => self.submit(FenceBroker { id, epoch: epoch(id) }),
             Step::Unfence { id } => self.submit(UnfenceBroker { id, epoch: epoch(id) }),
             Step::Leave { id } => self.submit(BeginShutdown { id, epoch: epoch(id) }),
@@ -165,6 +152,22 @@ impl Cluster {
                 self.submit(AlterPartition { broker: id, epoch: epoch(id), partitions });
             }
         }
+    }
+}
+
+fn registration(image: &MetadataImage, id: BrokerId, crashed: bool, dirs: Vec<u8>) -> RegisterBroker {
+    let directories: Vec<Uuid> = dirs.into_iter().map(|dir| directory(id, dir)).collect();
+    RegisterBroker {
+        start: if crashed { PreviousShutdown::Unclean(directories.clone()) } else { PreviousShutdown::Clean },
+        directory_epochs: vec![],
+        copied_directories: vec![],
+        id,
+        incarnation: Uuid::from_u128(u128::from(image.last_entry)),
+        listeners: Vec::new(),
+        rack: (id.0 > 2).then(|| "far".into()),
+        directories,
+        features: features::supported(),
+        boot_id: "boot".into(),
     }
 }
 

@@ -51,7 +51,7 @@ pub struct Assignment {
     pub isr: Vec<BrokerId>,
     /// The new replicas of a running reassignment.
     pub adding: Vec<BrokerId>,
-    /// Those of them that have never been in sync. The minimum ISR leaves them out.
+    /// The new replicas that have never been in sync. The minimum ISR leaves them out.
     pub first_copies: Vec<BrokerId>,
     /// Replicas outside the ISR that have every committed record, and may be elected (KIP-966).
     pub elr: Vec<BrokerId>,

@@ -318,7 +318,7 @@ impl OriginalRecords {
     }
 }
 
-/// What a group knows of the records that it has given up.
+/// A group's own account of the records that it has given up.
 struct LetterStates {
     waiting: GivenUpByPartition,
     times: StateTimes,

@@ -17,7 +17,7 @@ use crate::group::fields::{
     named_record, names, numbers_with_epochs, put_epochs_tag, put_names, put_numbers, tag_reader, value,
 };
 pub use crate::group::fields::{PartitionSet, by_topic, numbers_by_topic};
-use crate::group::records::Removed;
+use crate::group::records::RemovedState;
 use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -135,14 +135,14 @@ pub struct ResolvedRegex {
 
 impl ConsumerGroupChange {
     /// `None` unless the change is a tombstone.
-    pub(in crate::group) fn removed(&self) -> Option<Removed<'_>> {
+    pub(in crate::group) fn removed(&self) -> Option<RemovedState<'_>> {
         match self {
-            Self::Epoch(None) => Some(Removed::Group),
-            Self::Member(id, None) => Some(Removed::Member(id)),
+            Self::Epoch(None) => Some(RemovedState::Group),
+            Self::Member(id, None) => Some(RemovedState::Member(id)),
             Self::TargetEpoch(None)
             | Self::Target(_, None)
             | Self::Current(_, None)
-            | Self::Regex(_, None) => Some(Removed::Part),
+            | Self::Regex(_, None) => Some(RemovedState::Part),
             _ => None,
         }
     }

@@ -16,7 +16,7 @@ use crate::group::fields::{
     PartitionSet, decode_partitions, decoded, encode_epoch, encode_partitions, group_record, named_record,
     names, numbers, put_names, put_numbers, put_partitions, value,
 };
-use crate::group::records::Removed;
+use crate::group::records::RemovedState;
 use crate::group::subscribed::TopicNames;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
@@ -65,12 +65,12 @@ pub struct ShareMemberAssignment {
 
 impl ShareGroupChange {
     /// `None` unless the change is a tombstone.
-    pub(in crate::group) fn removed(&self) -> Option<Removed<'_>> {
+    pub(in crate::group) fn removed(&self) -> Option<RemovedState<'_>> {
         match self {
-            Self::Epoch(None) => Some(Removed::Group),
-            Self::Member(id, None) => Some(Removed::Member(id)),
+            Self::Epoch(None) => Some(RemovedState::Group),
+            Self::Member(id, None) => Some(RemovedState::Member(id)),
             Self::TargetEpoch(None) | Self::Target(_, None) | Self::Current(_, None) | Self::States(None) => {
-                Some(Removed::Part)
+                Some(RemovedState::Part)
             }
             _ => None,
         }

@@ -17,7 +17,7 @@ use crate::group::fields::{
     EMPTY_SINCE, decoded, empty_since_tag, encode_epoch, group_record, named_record, numbers_with_epochs,
     put_epochs_tag, put_numbers, tag_reader, value,
 };
-use crate::group::records::Removed;
+use crate::group::records::RemovedState;
 use crate::machine::CoordinatorRecord;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::Wall;
@@ -88,14 +88,14 @@ pub struct UserEndpoint {
 
 impl StreamsGroupChange {
     /// `None` unless the change is a tombstone.
-    pub(in crate::group) fn removed(&self) -> Option<Removed<'_>> {
+    pub(in crate::group) fn removed(&self) -> Option<RemovedState<'_>> {
         match self {
-            Self::Epoch(None) => Some(Removed::Group),
-            Self::Member(id, None) => Some(Removed::Member(id)),
+            Self::Epoch(None) => Some(RemovedState::Group),
+            Self::Member(id, None) => Some(RemovedState::Member(id)),
             Self::TargetEpoch(None)
             | Self::Target(_, None)
             | Self::Current(_, None)
-            | Self::Topology(None) => Some(Removed::Part),
+            | Self::Topology(None) => Some(RemovedState::Part),
             _ => None,
         }
     }

@@ -100,8 +100,8 @@ impl Replica {
         self.inner.lock().state.oldest_candidate_fetch()
     }
 
-    /// Ends [`Replica::set_follower_idle`]: the follower must name the partition in its fetches. Does nothing if another
-    /// session or stream of the follower has taken over from that of `last_fetch`.
+    /// Ends [`Replica::set_follower_idle`]: the follower must name the partition in its fetches. Does nothing if
+    /// another session or stream of the follower has taken over from that of `last_fetch`.
     pub(crate) fn end_idle_time(&self, follower: BrokerId, last_fetch: &Arc<LastFetch>) {
         let state = &mut self.inner.lock().state;
         if state.is_follower_idle_in(follower, last_fetch) {
