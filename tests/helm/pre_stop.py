@@ -37,11 +37,8 @@ def waits(pod: int, refusal: str, status: int = 1, refusals: int = 8, voters: st
 
 
 def check() -> None:
-    # The second refusal of each pair is that of an earlier image.
-    for refusal in ("voter\t1\treworded\ndrave: reworded", "drave: controller 1 is not responding"):
-        assert [pod for pod in range(4) if waits(pod, refusal)] == [0, 2], refusal
-    for stale in ("address\t0\treworded", "drave: the address that node 1 advertises belongs to node 3"):
-        assert waits(0, stale) and not waits(3, stale)
+    assert [pod for pod in range(4) if waits(pod, "voter\t1\treworded\ndrave: reworded")] == [0, 2]
+    assert waits(0, "address\t0\treworded") and not waits(3, "address\t0\treworded")
     assert not waits(0, "other\t-\tcontroller 1 is only mentioned")
     assert not waits(0, "node 3 is not serving clients")
     assert waits(0, "", status=124, refusals=4), "a timeout does not show that the voters are settled"

@@ -25,9 +25,6 @@ unsettled_voter() {
       "voter:$id" | other:*) ;;
       *) echo "${BASH_REMATCH[3]}" ;;
     esac
-  # An image before 0.5.0 prints nothing but the sentence.
-  elif [[ $1 =~ the\ address\ that\ .* ]] || { [[ $1 =~ controller\ ([0-9]+)\ .* ]] && ((BASH_REMATCH[1] != id)); }; then
-    echo "${BASH_REMATCH[0]}"
   fi
 }
 

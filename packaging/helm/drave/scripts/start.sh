@@ -46,15 +46,7 @@ rack_of_node() {
   fi
 }
 
-# Releases up to 0.6.0 need key and chain in one file. Their pods run this script too if they restart during an update.
-combine_keystore_for_old_releases() {
-  [[ $(drave --version) != "drave 0."[1-6].* ]] ||
-    SERVER_PROPERTIES=${SERVER_PROPERTIES/"=/etc/drave-tls/tls.crt"/=/tmp/keystore.pem}
-  [[ $SERVER_PROPERTIES != *=/tmp/keystore.pem* ]] || awk 1 /etc/drave-tls/tls.{key,crt} >/tmp/keystore.pem
-}
-
 [ -z "${RACK_LABEL:-}" ] || RACK=$(rack_of_node)
-[ ! -d /etc/drave-tls ] || combine_keystore_for_old_releases
 rm -f /tmp/stop
 save_context
 {
