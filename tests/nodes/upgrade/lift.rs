@@ -69,7 +69,7 @@ fn a_broker_that_never_returns_only_delays_the_lift() {
 
     cluster.node(4).begin();
     assert!(!cluster.node(4).await_end().success());
-    cluster.node(4).await_log("upgrade this node");
+    cluster.node(4).await_log("drave.version 10, which this release does not support");
     cluster.node(4).install(this_build());
     cluster.node(4).restart();
     cluster.until_whole();
