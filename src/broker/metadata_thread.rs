@@ -67,8 +67,12 @@ pub async fn run(
     // Fails only while the process ends.
     let _ = started.send(Ok(handles.clone()));
     if auto_join {
-        let PeerService { me, quorum, admin, .. } = handles.service.clone();
-        seam::spawn(keep_vote(me.address, quorum, admin));
+        let PeerService { me, quorum, admin, metadata, .. } = handles.service.clone();
+        seam::spawn(async move {
+            // Beside an older release, this node exits, and must not leave a dead voter behind.
+            metadata.lifted().await;
+            keep_vote(me.address, quorum, admin).await;
+        });
     }
     seam::spawn(stay_in_cluster(bootstrap, copy_marker, handles.clone(), bootstrap_failed));
     tokio::select! {

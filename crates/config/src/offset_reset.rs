@@ -1,6 +1,6 @@
 //! `share.auto.offset.reset`: the place in a partition where a share group begins.
 
-use crate::parse_duration;
+use crate::{parse_duration, parse_milliseconds};
 use regex::Regex;
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -44,6 +44,10 @@ impl AutoOffsetReset {
         if !prefix.eq_ignore_ascii_case(BY_DURATION) || AutoOffsetReset::parse(text).is_some() {
             return None;
         }
+        // Nothing in the setting's name gives a number its unit.
+        if parse_milliseconds(age.trim()).is_some() {
+            return None;
+        }
         let seconds = parse_duration(age)?.as_millis() as f64 / 1_000.0;
         Some(format!("{BY_DURATION}PT{seconds}S"))
     }
@@ -75,7 +79,7 @@ mod tests {
             ("P1W", "PT604800S"),
             ("P1DT", "PT86400S"),
             ("PT1.5M", "PT90S"),
-            ("1001", "PT1.001S"),
+            ("1001ms", "PT1.001S"),
         ] {
             let written = format!("by_duration:{age}");
             assert_eq!(AutoOffsetReset::parse(&written), None, "{age}");
@@ -86,7 +90,9 @@ mod tests {
                 parse_duration(age).map(AutoOffsetReset::ByDuration)
             );
         }
-        for unchanged in ["earliest", "by_duration:PT1H", "by_duration:soon", "by_duration:1M"] {
+        for unchanged in
+            ["earliest", "by_duration:PT1H", "by_duration:soon", "by_duration:1M", "by_duration:3600"]
+        {
             assert_eq!(AutoOffsetReset::respelled(unchanged), None, "{unchanged}");
         }
     }

@@ -6,7 +6,9 @@ use encoding_rs::{Encoding, UTF_8};
 pub fn decode_text(bytes: &[u8]) -> Result<String, &'static str> {
     let (text, _, is_malformed) = UTF_8.decode(bytes);
     if is_malformed {
-        return Err("it is neither UTF-8 nor UTF-16: save it as UTF-8");
+        return Err(
+            "it is neither UTF-8 nor UTF-16: save it as UTF-8, or convert it, as with iconv -f latin1 -t UTF-8",
+        );
     }
     Ok(text.into_owned())
 }

@@ -4,6 +4,7 @@ use super::MetadataImage;
 use super::controller::Command;
 use super::controller_env::ControllerEnv;
 use super::controller_task::{self, PendingCommand};
+use super::features::OLDEST_LEVEL;
 use super::forward::{self, CommandOutcome, ControllerChannel, ErasedCommand, NotSent};
 use super::machine::PublishedImages;
 use arc_swap::Guard;
@@ -57,6 +58,14 @@ impl Metadata {
     /// with the lift.
     pub fn permit_lift(&self) {
         self.may_lift.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns once the cluster has a level at which this release serves. Never, if the quorum stops before that.
+    pub async fn lifted(&self) {
+        let is_lifted = |image: &Arc<MetadataImage>| image.drave_version() >= OLDEST_LEVEL;
+        if self.watch().wait_for(is_lifted).await.is_err() {
+            pending::<()>().await;
+        }
     }
 
     /// The newest image. Hold it during one decision, so that the decision is based on one state.

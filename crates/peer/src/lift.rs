@@ -31,8 +31,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Error)]
 pub enum LiftError {
     #[error(
-        "node {0} runs a release before 0.8.0, beside which this release cannot run. Start this node with its former \
-         release again. Then upgrade all nodes to 0.8.0 first, or stop all nodes, copy their directories, and start \
+        "node {0} runs a release before 0.8.0, beside which this release cannot run. Start this node with that \
+         release for now. Then upgrade all nodes to 0.8.0 first, or stop all nodes, copy their directories, and start \
          this release"
     )]
     OlderNode(BrokerId),

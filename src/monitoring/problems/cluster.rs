@@ -114,7 +114,7 @@ pub(super) fn low_levels(node: &ControllerContext) -> Vec<Problem> {
     Vec::from_iter(features::initial_levels().into_iter().any(is_low).then(|| {
         Problem::new(
             "the feature levels are lower than those of a new cluster",
-            "some features and corrections are disabled, and you can still roll back",
+            "some features and corrections are disabled, and you can still roll back to 0.8.0",
             "once all nodes run the new release, run `drave feature upgrade`; that ends the possibility of a rollback",
         )
         .warning()

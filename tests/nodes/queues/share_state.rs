@@ -28,7 +28,18 @@ fn find(wire: &mut Wire, version: i16, key: &str) -> i16 {
 
 /// The body of the response to a private request.
 fn ask(wire: &mut Wire, request: &str) -> Bytes {
-    let request = private_message(&format!("request.share_state.{request}"));
+    send(wire, &private_message(&format!("request.share_state.{request}")))
+}
+
+/// Loads the state as a new leader does. The request has the fields of the retired `read`, under another number.
+fn load(wire: &mut Wire) -> Bytes {
+    const VARIANT: usize = 15;
+    let mut request = private_message("request.share_state.read");
+    request[VARIANT] = private_message("request.share_state.load")[VARIANT];
+    send(wire, &request)
+}
+
+fn send(wire: &mut Wire, request: &[u8]) -> Bytes {
     let answered = poll(|| {
         wire.frame(&request[4..]).unwrap();
         let body = wire.receive().unwrap().slice(5..);
@@ -64,6 +75,7 @@ fn progress_survives_a_crash_but_not_its_topic() {
     assert_eq!(find(&mut wire, 6, "a:b"), ErrorCode::InvalidRequest.code());
     assert_eq!(find(&mut wire, 6, KEY), 0);
     assert_eq!(ask(&mut wire, "initialize"), response("done"));
+    assert!(!load(&mut wire).starts_with(&[REFUSED]));
     let initial = ask(&mut wire, "summary");
     assert_eq!(ask(&mut wire, "write"), response("done"));
     let written = ask(&mut wire, "summary");

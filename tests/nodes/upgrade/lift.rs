@@ -103,6 +103,18 @@ fn a_dedicated_controller_or_its_broker_exits_beside_an_older_node() {
 
 #[test]
 #[ignore = "needs earlier releases"]
+fn a_new_controller_exits_without_becoming_a_voter_of_an_older_cluster() {
+    let mut cluster = Cluster::running(&release("0.7.0"), &[BOTH], &[]);
+    cluster.set("controller.quorum.auto.join.enable", "true");
+    let added = cluster.add(BOTH);
+    cluster.node(added).begin();
+    assert!(!cluster.node(added).await_end().success());
+    cluster.node(added).await_log("runs a release before 0.8.0");
+    User::of(&cluster.node(1).address()).drave("topic create with-a-quorum").ok();
+}
+
+#[test]
+#[ignore = "needs earlier releases"]
 fn a_node_without_a_majority_names_the_missing_nodes_and_changes_nothing() {
     let released = release("0.5.0");
     let mut cluster = Cluster::running(&released, &[BOTH; 3], &[]);

@@ -22,10 +22,7 @@ pub(super) use accepted::ReverseConnections;
 
 use super::service::PeerService;
 use common::types::Uuid;
-use metadata::MetadataImage;
-use metadata::features::OLDEST_LEVEL;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
 
 /// Bytes of the largest message on the connection for small ones.
 const MAX_SMALL_MESSAGE: usize = 512;
@@ -57,8 +54,6 @@ pub async fn keep_reverse_connections(service: PeerService) {
     if !service.me.address.is_controller {
         return offered::run(service).await;
     }
-    let is_lifted = |image: &Arc<MetadataImage>| image.drave_version() >= OLDEST_LEVEL;
-    if service.metadata.watch().wait_for(is_lifted).await.is_ok() {
-        service.client.reverse.require();
-    }
+    service.metadata.lifted().await;
+    service.client.reverse.require();
 }
