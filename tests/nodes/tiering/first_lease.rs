@@ -1,7 +1,7 @@
 //! Release 0.4.0 has tokens instead of the lease. They decide which copy of an upgraded cluster gets the first one.
 
 use crate::fixtures::object_store::{MANUAL_BACKUPS, await_problem, back_up, cluster_dir, settings};
-use crate::fixtures::releases::releases;
+use crate::fixtures::releases::release;
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::this_build;
 use crate::support::cluster::{BOTH, BROKER, Cluster};
@@ -14,9 +14,13 @@ const OTHER_CLUSTER: &str = "a copy of this cluster, or a later state of it";
 fn start_release_0_4(store: &Path, roles: &[&str]) -> Cluster {
     let url = format!("file://{}", store.display());
     let cluster =
-        Cluster::running(&releases()[3], roles, &[&settings(&url, "")[..], &[MANUAL_BACKUPS]].concat());
-    User::of(&cluster.bootstrap()).drave("backup create").ok();
+        Cluster::running(&release("0.4.0"), roles, &[&settings(&url, "")[..], &[MANUAL_BACKUPS]].concat());
+    back_up_with_release_0_4(&User::of(&cluster.bootstrap()));
     cluster
+}
+
+pub(super) fn back_up_with_release_0_4(user: &User) {
+    user.run(release("0.4.0").to_str().unwrap(), &["backup", "create"], "").ok();
 }
 
 fn token(store: &Path, broker: i32) -> Vec<u8> {
@@ -35,7 +39,7 @@ fn an_outdated_copy_does_not_get_the_first_lease() {
     shell(&user, &format!("cp -a {data} ~/copy"));
     // Each start renews the token.
     node.restart();
-    user.drave("backup create").ok();
+    back_up_with_release_0_4(&user);
     node.kill9();
 
     shell(&user, &format!("mv {data} ~/original; mv ~/copy {data}"));

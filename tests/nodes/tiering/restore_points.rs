@@ -338,7 +338,7 @@ fn an_upgraded_cluster_keeps_deleted_records_only_once_it_has_a_retention() {
     // 0.4.0
     let mut site = Site::start(&releases()[3], &[]);
     site.fill("old");
-    site.user.drave("backup create").ok();
+    super::first_lease::back_up_with_release_0_4(&site.user);
     let node = site.cluster.node(1);
     node.kill9();
     node.install(this_build());
