@@ -17,13 +17,14 @@ from .commands import TIMEOUT_SCALE, shell, step, stop_children_on_signals
 from .prerequisites import runnable
 from .report import Item, Outcome, Report
 
+NEEDS = ("Python clients", "Kafka tools", "kcat", "strace", "busybox", "mkfs.xfs")
 PORTS_PER_CASE = 250
 SECONDS_PER_CASE = 180 * TIMEOUT_SCALE
 
 
 def list_cases(folder: Path) -> list[Item]:
     names = sorted(path.name for path in folder.glob("*") if path.is_file())
-    return [Item(area_of_case(name), name, ("Python clients", "Kafka tools", "kcat", "strace")) for name in names]
+    return [Item(area_of_case(name), name, NEEDS) for name in names]
 
 
 def judge(status: int, output: str, is_known: bool) -> tuple[Outcome, str]:

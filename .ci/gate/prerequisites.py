@@ -216,6 +216,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "S3 servers": s3_servers,
     "actionlint": partial(conda_program, "actionlint", "1.7"),
     "axonops suite": partial(installed, "DRAVE_AXONOPS_SUITE"),
+    "busybox": partial(debian, "busybox-static", "busybox"),
     # With its toolchain and registry, which the user of the quick tests may be unable to read.
     "cargo": lambda: None,
     "cargo-deny": partial(conda_program, "cargo-deny", "0.19"),
@@ -226,6 +227,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "keytool": partial(debian, "default-jdk-headless", "keytool"),
     "kombu suite": partial(sqs_suite, "DRAVE_KOMBU_SUITE"),
     "mkfs.ext4": partial(debian, "e2fsprogs", "mkfs.ext4"),
+    "mkfs.xfs": partial(debian, "xfsprogs", "mkfs.xfs"),
     "moto suite": partial(sqs_suite, "DRAVE_MOTO_SUITE"),
     "previous release": previous_release,
     "released data": released_data,
