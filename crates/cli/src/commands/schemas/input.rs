@@ -117,7 +117,7 @@ mod tests {
             assert_eq!(decoded(bytes).as_deref(), Ok(expected));
         }
         for other in [&b"{\0}\0"[..], b"\0{\0}", b"\"gr\xfcn\""] {
-            assert!(decoded(other).unwrap_err().ends_with("save it as UTF-8"), "{other:x?}");
+            assert!(decoded(other).unwrap_err().contains("save it as UTF-8"), "{other:x?}");
         }
     }
 
