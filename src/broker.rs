@@ -41,6 +41,7 @@ use common::seam::{self, Clock, ClockGuard};
 use components::{BrokerComponents, DataLifetime};
 use config::{Loaded, METADATA_DIR};
 use directory_locks::DirectoryLocks;
+use futures_util::future::BoxFuture;
 use metadata_runtime::MetadataRuntime;
 use net::{ConnectionSettings, NodeCheck, Server};
 use registered_broker::RegisteredBroker;
@@ -74,13 +75,13 @@ pub struct View {
 
 impl Broker {
     /// Returns once the node is ready for [`Broker::admit_clients`].
-    pub async fn start(loaded: Loaded) -> Result<Broker, BrokerError> {
-        Broker::open(loaded, DataLifetime::Durable).await
+    pub fn start(loaded: Loaded) -> BoxFuture<'static, Result<Broker, BrokerError>> {
+        Box::pin(Broker::open(loaded, DataLifetime::Durable))
     }
 
     /// Like [`Broker::start`], but never syncs a file. The data must not be used after a restart of the machine.
-    pub async fn start_disposable(loaded: Loaded) -> Result<Broker, BrokerError> {
-        Broker::open(loaded, DataLifetime::Disposable).await
+    pub fn start_disposable(loaded: Loaded) -> BoxFuture<'static, Result<Broker, BrokerError>> {
+        Box::pin(Broker::open(loaded, DataLifetime::Disposable))
     }
 
     async fn open(loaded: Loaded, lifetime: DataLifetime) -> Result<Broker, BrokerError> {
@@ -199,17 +200,19 @@ impl Broker {
     }
 
     /// Stops cleanly: other nodes lead before this one is silent, and the next start has nothing to recover.
-    pub async fn stop(self) {
-        if self.metadata.is_running() {
-            self.hand_over().await
-        } else {
-            self.step_down()
-        }
-        self.server.stop(DRAIN_TIMEOUT).await;
-        if let Some(registered) = self.registered {
-            registered.stop(&self.components, &self.metadata).await;
-        }
-        self.metadata.stop().await;
+    pub fn stop(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if self.metadata.is_running() {
+                self.hand_over().await
+            } else {
+                self.step_down()
+            }
+            self.server.stop(DRAIN_TIMEOUT).await;
+            if let Some(registered) = self.registered {
+                registered.stop(&self.components, &self.metadata).await;
+            }
+            self.metadata.stop().await;
+        })
     }
 
     /// Partitions go first, while the present controller decides. A new controller does not know yet which replicas are

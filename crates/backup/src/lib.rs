@@ -169,23 +169,30 @@ impl BackupContext<'_> {
 }
 
 /// Runs the jobs, takes the periodic backups and applies their retention. Never returns.
-pub async fn run(services: BackupServices<'_>, store: &Arc<RemoteStore>) {
-    let cx = BackupContext { services, store };
-    join4(run_jobs(services), catalog::clean_up(cx), restore::expire_copies(cx), back_up_periodically(cx))
+pub fn run<'a>(services: BackupServices<'a>, store: &'a Arc<RemoteStore>) -> BoxFuture<'a, ()> {
+    Box::pin(async move {
+        let cx = BackupContext { services, store };
+        join4(
+            run_jobs(services),
+            catalog::clean_up(cx),
+            restore::expire_copies(cx),
+            back_up_periodically(cx),
+        )
         .await;
+    })
 }
 
 /// Runs only the jobs, for a cluster without a store. Never returns.
-pub async fn run_jobs(services: BackupServices<'_>) {
-    services.backups.jobs.run(services).await;
+pub fn run_jobs(services: BackupServices<'_>) -> BoxFuture<'_, ()> {
+    Box::pin(services.backups.jobs.run(services))
 }
 
 /// Deletes the objects of deleted topics, as far as no backup needs them.
-pub async fn prune_deleted_topics(
-    services: BackupServices<'_>,
-    store: &Arc<RemoteStore>,
-) -> Result<(), TierError> {
-    deleted_topics::prune(services, store).await
+pub fn prune_deleted_topics<'a>(
+    services: BackupServices<'a>,
+    store: &'a Arc<RemoteStore>,
+) -> BoxFuture<'a, Result<(), TierError>> {
+    Box::pin(deleted_topics::prune(services, store))
 }
 
 async fn back_up_periodically(cx: BackupContext<'_>) {

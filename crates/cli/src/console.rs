@@ -23,6 +23,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::screen::{CommandPage, Screen};
 use clap::{CommandFactory, Parser, Subcommand};
 use client::{ClusterClient, NamedPartition};
+use futures_util::future::LocalBoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -92,28 +93,32 @@ impl ConsoleCommand {
     }
 
     /// Runs the command, or returns the plan of a change that is not confirmed. Numbers in the result are texts.
-    pub async fn run(self, cluster: &mut ClusterClient) -> Result<CommandOutcome, CommandError> {
-        let program = ConsoleProgram::try_parse_from(self.words);
-        let command = program.map_err(CommandError::from_parser)?.command;
-        let page = CommandPage {
-            is_confirmed: self.is_confirmed,
-            input: self.input,
-            consequences: self.consequences,
-            ..CommandPage::default()
-        };
-        let mut screen = Screen::Page(page);
-        // The future has room for the largest command, which callers should not copy on their stacks.
-        let is_plan = match Box::pin(command.perform(cluster, &mut screen)).await {
-            Ok(()) => false,
-            Err(CommandError::Unconfirmed) => true,
-            Err(error) => return Err(error),
-        };
-        Ok(match screen {
-            Screen::Page(mut page) => {
-                let reassigned = std::mem::take(&mut page.reassigned);
-                (page.into_json(is_plan), reassigned)
-            }
-            Screen::Terminal(_) => (Value::Null, vec![]),
+    pub fn run(
+        self,
+        cluster: &mut ClusterClient,
+    ) -> LocalBoxFuture<'_, Result<CommandOutcome, CommandError>> {
+        Box::pin(async move {
+            let program = ConsoleProgram::try_parse_from(self.words);
+            let command = program.map_err(CommandError::from_parser)?.command;
+            let page = CommandPage {
+                is_confirmed: self.is_confirmed,
+                input: self.input,
+                consequences: self.consequences,
+                ..CommandPage::default()
+            };
+            let mut screen = Screen::Page(page);
+            let is_plan = match command.perform(cluster, &mut screen).await {
+                Ok(()) => false,
+                Err(CommandError::Unconfirmed) => true,
+                Err(error) => return Err(error),
+            };
+            Ok(match screen {
+                Screen::Page(mut page) => {
+                    let reassigned = std::mem::take(&mut page.reassigned);
+                    (page.into_json(is_plan), reassigned)
+                }
+                Screen::Terminal(_) => (Value::Null, vec![]),
+            })
         })
     }
 }

@@ -29,7 +29,6 @@ pub use machine::{boot_id, device, disk, write_back_chunk};
 pub use panics::{CatchPanic, PLEASE_REPORT, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
 pub use task_threads::TaskThreads;
-pub use tokio::spawn;
 pub use work::{
-    BlockingHandle, Thread, YIELD_BYTES, background, blocking, can_block, read_file_data, run_blocking,
+    BlockingHandle, Thread, YIELD_BYTES, background, blocking, can_block, read_file_data, run_blocking, spawn,
 };

@@ -187,25 +187,27 @@ impl MirrorServices {
 }
 
 /// Runs the tasks of all mirrors. Without mirrors, it wakes only for new metadata.
-pub async fn run(services: Arc<MirrorServices>) {
-    let mut images = services.broker.metadata.watch();
-    let mut running = BTreeMap::<String, MirrorTasks>::new();
-    loop {
-        let image = images.borrow_and_update().clone();
-        let supervises = lowest_broker(&image) == Some(services.broker.id);
-        running.retain(|name, _| image.mirrors.contains_key(name));
-        for (name, definition) in &image.mirrors {
-            let basis = (definition.source.clone(), supervises);
-            if running.get(name).is_none_or(|tasks| tasks.basis != basis) {
-                let mirror = services.mirror(name);
-                running.remove(name);
-                running.insert(name.clone(), MirrorTasks::start(mirror, basis));
+pub fn run(services: Arc<MirrorServices>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut images = services.broker.metadata.watch();
+        let mut running = BTreeMap::<String, MirrorTasks>::new();
+        loop {
+            let image = images.borrow_and_update().clone();
+            let supervises = lowest_broker(&image) == Some(services.broker.id);
+            running.retain(|name, _| image.mirrors.contains_key(name));
+            for (name, definition) in &image.mirrors {
+                let basis = (definition.source.clone(), supervises);
+                if running.get(name).is_none_or(|tasks| tasks.basis != basis) {
+                    let mirror = services.mirror(name);
+                    running.remove(name);
+                    running.insert(name.clone(), MirrorTasks::start(mirror, basis));
+                }
+            }
+            if images.changed().await.is_err() {
+                return;
             }
         }
-        if images.changed().await.is_err() {
-            return;
-        }
-    }
+    })
 }
 
 impl MirrorTasks {

@@ -7,6 +7,7 @@ use super::{Mirror, MirrorError, MirrorResult, Patterns};
 use crate::MirrorServices;
 use common::mirror::*;
 use common::problems::abridged;
+use futures_util::future::BoxFuture;
 use metadata::controller::MirrorEdit;
 use metadata::image::TopicImage;
 use metadata::principals::ConfigRequester;
@@ -16,45 +17,47 @@ const MIN_THROTTLE: u64 = 1024;
 
 pub(super) const UNDONE_RETURN: &str = "an interrupted failback or rejoin is undone, so its topics are writable with this cluster's own records; offsets, settings and ACLs that it has replaced are not restored";
 
-pub async fn serve(
+pub fn serve(
     services: &Arc<MirrorServices>,
     request: MirrorRequest,
     user: ConfigRequester,
-) -> MirrorReport {
-    let (image, mut report) = (services.broker.metadata.image(), MirrorReport::default());
-    report.mirrors.extend(image.mirrors.iter().map(|(name, it)| MirrorSummary {
-        name: name.clone(),
-        bootstrap: it.source.bootstrap().into(),
-        options: it.options.clone(),
-        is_paused: it.is_paused,
-        has_ended: it.has_ended,
-    }));
-    match request {
-        MirrorRequest::Describe => report.topics = linked_topics(&image, None),
-        MirrorRequest::Show(name) => {
-            report.topics = gather(services, name.as_deref()).await;
-            let name = name.unwrap_or_default();
-            let findings = services.mirror(&name).findings();
-            report.notes = [findings.errors(), findings.notes()].concat();
-            let late = late_records(&image, &name, &findings)
-                .into_iter()
-                .chain(late_topics(&image, &name, &findings));
-            report.notes.extend(late.map(|problem| problem.summary));
+) -> BoxFuture<'_, MirrorReport> {
+    Box::pin(async move {
+        let (image, mut report) = (services.broker.metadata.image(), MirrorReport::default());
+        report.mirrors.extend(image.mirrors.iter().map(|(name, it)| MirrorSummary {
+            name: name.clone(),
+            bootstrap: it.source.bootstrap().into(),
+            options: it.options.clone(),
+            is_paused: it.is_paused,
+            has_ended: it.has_ended,
+        }));
+        match request {
+            MirrorRequest::Describe => report.topics = linked_topics(&image, None),
+            MirrorRequest::Show(name) => {
+                report.topics = gather(services, name.as_deref()).await;
+                let name = name.unwrap_or_default();
+                let findings = services.mirror(&name).findings();
+                report.notes = [findings.errors(), findings.notes()].concat();
+                let late = late_records(&image, &name, &findings)
+                    .into_iter()
+                    .chain(late_topics(&image, &name, &findings));
+                report.notes.extend(late.map(|problem| problem.summary));
+            }
+            MirrorRequest::Verify(name) => {
+                let outcome = services.mirror(&name).verify(&mut report).await;
+                report.errors.extend(outcome.err().map(|error| error.to_string()));
+            }
+            MirrorRequest::CompareRecords { name, from } => {
+                let outcome = services.mirror(&name).compare_records(from, &mut report).await;
+                report.errors.extend(outcome.err().map(|error| error.to_string()));
+            }
+            MirrorRequest::Change { name, order: request } => {
+                let outcome = services.mirror(&name).change(*request, user, &mut report).await;
+                report.errors.extend(outcome.err().map(|error| error.to_string()));
+            }
         }
-        MirrorRequest::Verify(name) => {
-            let outcome = services.mirror(&name).verify(&mut report).await;
-            report.errors.extend(outcome.err().map(|error| error.to_string()));
-        }
-        MirrorRequest::CompareRecords { name, from } => {
-            let outcome = services.mirror(&name).compare_records(from, &mut report).await;
-            report.errors.extend(outcome.err().map(|error| error.to_string()));
-        }
-        MirrorRequest::Change { name, order: request } => {
-            let outcome = services.mirror(&name).change(*request, user, &mut report).await;
-            report.errors.extend(outcome.err().map(|error| error.to_string()));
-        }
-    }
-    report
+        report
+    })
 }
 
 impl Mirror {

@@ -10,6 +10,7 @@ use crate::terminal::screen::Screen;
 use checks::verify;
 use client::{ClientError, ClusterClient, NamedPartition, PartitionMove};
 use common::types::counted;
+use futures_util::future::LocalBoxFuture;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -40,17 +41,19 @@ pub(crate) async fn move_partitions(
     Ok(screen.tell(format!("reassigned {}", counted(moved.len(), "partition")))?)
 }
 
-pub async fn elect_when_moved(
-    cluster: &mut ClusterClient,
-    moved: &[NamedPartition],
-) -> Result<(), ClientError> {
-    loop {
-        let moving = cluster.moving().await?;
-        if !moved.iter().any(|place| moving.contains_key(place)) {
-            return cluster.elect_preferred_leaders(Some(moved)).await;
+pub fn elect_when_moved<'a>(
+    cluster: &'a mut ClusterClient,
+    moved: &'a [NamedPartition],
+) -> LocalBoxFuture<'a, Result<(), ClientError>> {
+    Box::pin(async move {
+        loop {
+            let moving = cluster.moving().await?;
+            if !moved.iter().any(|place| moving.contains_key(place)) {
+                return cluster.elect_preferred_leaders(Some(moved)).await;
+            }
+            sleep(INTERVAL).await;
         }
-        sleep(INTERVAL).await;
-    }
+    })
 }
 
 /// Shows the progress until no watched partition moves any more.

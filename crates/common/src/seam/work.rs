@@ -2,6 +2,7 @@
 
 use super::catch_panic;
 use super::dedicated::parent_runtime;
+use futures_util::FutureExt;
 use std::io;
 use std::panic::resume_unwind;
 use std::time::Duration;
@@ -13,8 +14,14 @@ use tokio::task::{JoinError, JoinHandle};
 /// The result of [`blocking`] or [`background`] work.
 pub type BlockingHandle<T> = JoinHandle<T>;
 
-/// Runs blocking work on a separate thread.
+/// `tokio::spawn`. With the box, the compiler builds tokio's task code once for each result type, not for each caller.
+pub fn spawn<T: Send + 'static>(task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+    tokio::spawn(task.boxed())
+}
+
+/// Runs blocking work on a separate thread. It is boxed for the same reason as in [`spawn`].
 pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> BlockingHandle<T> {
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     #[cfg(feature = "simulation")]
     if let Some(host) = super::simulation::host() {
         let turn = host.data_turn();

@@ -6,6 +6,7 @@ use crate::terminal::output::{visible, warn};
 use crate::terminal::record_format::RecordFormat;
 use crate::terminal::record_lines::PartTypes;
 use client::{ClusterClient, ConsumedRecord};
+use futures_util::future::LocalBoxFuture;
 use schema::registry::RegistryCode;
 use schema::{ParsedSchema, SchemaType, SubjectVersion, ValueTypes};
 use std::borrow::Cow;
@@ -117,14 +118,16 @@ impl RecordDecoder {
     }
 
     /// Also loads the subjects and versions that have the schema.
-    pub async fn load_with_uses(
-        &self,
-        cluster: &mut ClusterClient,
+    pub fn load_with_uses<'a>(
+        &'a self,
+        cluster: &'a mut ClusterClient,
         id: SchemaId,
-    ) -> Result<(), CommandError> {
-        self.load(cluster, id).await?;
-        self.load_uses(cluster, id).await;
-        Ok(())
+    ) -> LocalBoxFuture<'a, Result<(), CommandError>> {
+        Box::pin(async move {
+            self.load(cluster, id).await?;
+            self.load_uses(cluster, id).await;
+            Ok(())
+        })
     }
 
     /// Another registry may lack this request, and none has it for a GUID. The id then stands alone.
