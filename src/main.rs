@@ -19,6 +19,7 @@ use dev::node::DevNodeTask;
 use drave::broker::{Broker, BrokerError};
 use drave::log_filter;
 use drave::monitoring::Monitoring;
+use replication::partition::committer::COMMITTER_THREADS;
 use signals::Signals;
 use std::backtrace::Backtrace;
 use std::ffi::OsString;
@@ -42,7 +43,7 @@ const HEAD: &str = commit::head!();
 #[cfg(debug_assertions)]
 const HEAD: &str = "";
 
-/// Threads for syncs and reads from disk, besides those that validate batches.
+/// Threads for syncs and reads from disk, besides those that commit or validate batches.
 const DISK_THREADS: usize = 56;
 
 fn main() -> ExitCode {
@@ -139,8 +140,9 @@ fn serve(args: &Args) -> ExitCode {
 fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
     start_log();
     tracing::info!(node = loaded.config.node_id.0, "starting Drave {}", release());
+    let committing = COMMITTER_THREADS * loaded.config.log_dirs.len();
     let runtime = tokio::runtime::Builder::new_multi_thread()
-        .max_blocking_threads(DISK_THREADS + drave::validation_threads())
+        .max_blocking_threads(DISK_THREADS + committing + drave::validation_threads())
         .thread_name("drave")
         .on_thread_unpark(common::seam::workers::begin_turn)
         .on_thread_park(common::seam::workers::end_turn)

@@ -37,6 +37,8 @@ const WARM_UP: usize = 300;
 /// Maximum system calls of the broker's background work per second, for each name. The slower a machine, the more of
 /// them are counted.
 const BACKGROUND: f64 = 100.0;
+/// Leaves out the committer, whose rounds depend on the speed of the disk.
+const WRITE_CACHING: (&str, &str) = ("drave.write.caching", "true");
 
 /// A kind of request and the maximum cost of one.
 struct RequestKind {
@@ -313,10 +315,10 @@ fn a_request_allocates_at_most_its_limit() {
 
 #[test]
 fn a_request_wakes_threads_at_most_its_limit() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&[WRITE_CACHING]);
     let mut client = Client::of(&broker.address());
     // The slower a machine, the more timers expire during a run. A broker without requests shows how many.
-    let idle = Broker::start(&[]);
+    let idle = Broker::start(&[WRITE_CACHING]);
     let _idle_client = Client::of(&idle.address());
     let mut found = Measurements::default();
     for kind in KINDS {
@@ -343,7 +345,7 @@ fn voluntary_switches(thread: &Path) -> Option<usize> {
 #[test]
 #[ignore = "slow, needs strace"]
 fn a_request_makes_at_most_its_limit_of_system_calls() {
-    let broker = Broker::start(&[]);
+    let broker = Broker::start(&[WRITE_CACHING]);
     let mut client = Client::of(&broker.address());
     let mut found = Measurements::default();
     for kind in KINDS {
@@ -366,7 +368,7 @@ fn a_request_makes_at_most_its_limit_of_system_calls() {
 #[ignore = "slow, needs strace"]
 fn a_record_with_three_replicas_takes_three_packets() {
     const PACKETS: f64 = 3.0;
-    let mut cluster = Cluster::start(3, &[]);
+    let mut cluster = Cluster::start(3, &[WRITE_CACHING]);
     Wire::connect(&cluster.node(1).address()).create_topic(TOPIC, 1);
     cluster.until_whole();
     let leader = cluster.metadata(1, TOPIC).topics[0].partitions[0].leader_id.0;

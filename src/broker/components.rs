@@ -14,7 +14,7 @@ use config::BrokerConfig;
 use host::LocalBroker;
 use host::metadata_wait::{MetadataWait, UNKNOWN_TOPIC_INTERVAL};
 use metadata::Metadata;
-use metadata::controller::{AlterPartition, IsrProposal};
+use metadata::controller::{AlterPartition, FailedLog, IsrProposal, LogsFailed};
 use metadata::image;
 use net::{BindError, BoundListener, ConnectionSettings, DescriptorBudget, budget};
 use peer::{BrokerConnector, QuorumAdmin};
@@ -53,7 +53,7 @@ pub struct BrokerComponents {
     pub dirs: Arc<LogDirs>,
     pub table: Arc<PartitionTable>,
     pub contact: Arc<LeaderReachability>,
-    pub boot_id: String,
+    pub lifetime: DataLifetime,
     /// Open connections to other nodes.
     pub dialers: Dialers,
     pub security: NodeSecurity,
@@ -116,19 +116,19 @@ impl BrokerComponents {
             dirs: Arc::new(dirs),
             table: Arc::default(),
             contact: Arc::default(),
-            boot_id: seam::boot_id(),
+            lifetime,
             failures,
             remote_store,
             config,
         })
     }
 
-    /// Writes the id of this boot to the log directories, once the controller knows what the previous boot may have
-    /// lost. If that fails, the next start counts as one after a reboot.
+    /// Writes the present mounts to the log directories, once the controller knows what a crash may have lost. If that
+    /// fails, the directory has no journal, and its next start counts as one after a power failure.
     pub fn record_boot(&self, broker_epoch: BrokerEpoch) {
-        for dir in self.dirs.all() {
-            if let Err(error) = dir.record_boot(&self.boot_id, broker_epoch.0) {
-                tracing::warn!(dir = %dir.path().display(), %error, "failed to write the boot id to a log directory");
+        for dir in self.dirs.all().iter().filter(|dir| dir.is_online()) {
+            if let Err(error) = dir.record_boot(&seam::mount_id(dir.path()), broker_epoch.0) {
+                tracing::warn!(dir = %dir.path().display(), %error, "failed to write boot.id; all logs of the directory are synced in place");
             }
         }
     }
@@ -344,5 +344,11 @@ impl AlterIsr for IsrController {
         let command = AlterPartition { broker: self.broker, epoch: self.epoch, partitions };
         let answers = self.metadata.submit(command).await?;
         Ok(IsrResponse { answers, image_index: self.metadata.image().applied.index })
+    }
+
+    async fn hand_over(&self, logs: Vec<FailedLog>) -> Result<(), ErrorCode> {
+        self.metadata
+            .submit_committed(LogsFailed { broker: self.broker, broker_epoch: self.epoch, logs })
+            .await
     }
 }

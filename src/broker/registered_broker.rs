@@ -11,11 +11,13 @@ use super::registration::{Registration, register, submit_until_decided};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
 use crate::services::cordon;
+use common::seam;
 use common::types::BrokerId;
-use metadata::Metadata;
-use metadata::controller::{BeginShutdown, FenceBroker, ReportLostTails, UnfenceBroker};
+use metadata::controller::{BeginShutdown, FenceBroker, ReportCrashedLogs, ReportLostTails, UnfenceBroker};
+use metadata::{Metadata, features};
 use peer::{DesiredState, HeartbeatSender};
 use replication::partition::log_maintenance;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -25,6 +27,8 @@ use tokio::time::{sleep, timeout};
 const FENCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait of a stop for the share coordinators to store the last leases.
 const LEASES_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait of a stop for its disks before it hands over. One of them may hang.
+const WITHDRAW_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longest wait of a stop for other brokers to lead. The quorum may have elected a leader with slow disks just now.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time in which a broker that has handed over its partitions still responds. Its clients ask for the new leaders, and
@@ -54,8 +58,7 @@ impl RegisteredBroker {
         clock: ClockKeeper,
     ) -> Result<RegisteredBroker, BrokerError> {
         let (mut reconciler, queues) = tasks::reconciler(components)?;
-        reconciler.detect_process_crash(&components.boot_id);
-        let intact = reconciler.intact_dirs(&components.boot_id);
+        let intact = reconciler.intact_dirs(&metadata.metadata().image(), |dir| seam::mount_id(dir.path()));
         found_logs::report(&reconciler, &metadata.metadata()).await?;
         let registration = register(components, metadata, advertised, intact).await?;
         components.record_boot(registration.epoch);
@@ -138,7 +141,8 @@ impl RegisteredBroker {
     async fn unfence(&self, metadata: &MetadataRuntime) -> Result<(), BrokerError> {
         let metadata = metadata.metadata();
         self.context.replicas.caught_up(metadata.image().applied.index).await;
-        self.report_lost_tails(&metadata).await?;
+        self.report_incomplete_logs(&metadata).await?;
+        self.record_recovery().await;
         cordon::published(&metadata, &self.context.config, &self.context.dirs).await;
         submit_until_decided(&metadata, UnfenceBroker { id: self.id(), epoch: self.registration.epoch })
             .await
@@ -147,16 +151,40 @@ impl RegisteredBroker {
         Ok(())
     }
 
-    /// Keeps replicas that lack their last records from being elected in place of complete ones.
-    async fn report_lost_tails(&self, metadata: &Metadata) -> Result<(), BrokerError> {
+    /// Keeps replicas that lack their last records, or may lack them, from being elected in place of complete ones.
+    async fn report_incomplete_logs(&self, metadata: &Metadata) -> Result<(), BrokerError> {
+        let (broker, broker_epoch) = (self.id(), self.registration.epoch);
         let lost = self.context.replicas.all().into_iter().filter(|replica| replica.had_lost_tail());
-        let mut partitions: Vec<_> = lost.map(|replica| replica.id()).collect();
-        if partitions.is_empty() {
-            return Ok(());
+        let mut lost: BTreeSet<_> = lost.map(|replica| replica.id()).collect();
+        let mut crashed = self.context.replicas.crashed();
+        if !features::has_crash_reports(&metadata.image()) {
+            // A stricter report: an election that compares the logs then waits for all replicas.
+            lost.append(&mut crashed);
         }
-        partitions.sort();
-        let report = ReportLostTails { broker: self.id(), broker_epoch: self.registration.epoch, partitions };
-        submit_until_decided(metadata, report).await.map_err(BrokerError::Refused)
+        if !lost.is_empty() {
+            let report = ReportLostTails { broker, broker_epoch, partitions: lost.into_iter().collect() };
+            submit_until_decided(metadata, report).await.map_err(BrokerError::Refused)?;
+        }
+        if !crashed.is_empty() {
+            let report =
+                ReportCrashedLogs { broker, broker_epoch, partitions: crashed.into_iter().collect() };
+            submit_until_decided(metadata, report).await.map_err(BrokerError::Refused)?;
+        }
+        self.context.replicas.note_crashes_reported();
+        Ok(())
+    }
+
+    /// Leaves the evidence with which the next start can tell what a crash has lost. Nothing waits for the part that
+    /// needs a sync.
+    async fn record_recovery(&self) {
+        let (table, mut dirs) = (self.context.replicas.clone(), self.context.dirs.all().to_vec());
+        dirs.retain(|dir| table.is_recovered(dir));
+        let mark = move || {
+            dirs.iter().for_each(|dir| dir.mark_recovered());
+            dirs
+        };
+        let dirs = seam::run_blocking(mark).await;
+        seam::blocking(move || table.synced_logs().vouch(&dirs));
     }
 
     pub fn context(&self) -> &Arc<BrokerContext> {
@@ -178,6 +206,8 @@ impl RegisteredBroker {
     /// Lets other brokers lead the partitions of this one. Without a controller, the session of this broker expires
     /// instead.
     pub async fn hand_over(&self, metadata: &MetadataRuntime) {
+        let table = self.context.replicas.clone();
+        let _ = timeout(WITHDRAW_TIMEOUT, seam::blocking(move || table.synced_logs().withdraw())).await;
         // Otherwise the sender of the heartbeats would unfence the broker again.
         self.desired.send_replace(DesiredState::ShuttingDown);
         let command = BeginShutdown { id: self.id(), epoch: self.registration.epoch };

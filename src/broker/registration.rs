@@ -4,6 +4,7 @@ use super::components::{Advertised, BrokerComponents};
 use super::error::{BrokerError, MetadataRuntimeError};
 use super::metadata_runtime::MetadataRuntime;
 use common::retries::RetryBackoff;
+use common::seam;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, Uuid};
 use metadata::controller::{Command, FenceBroker, RegisterBroker};
 use metadata::{Metadata, MetadataImage, features};
@@ -23,7 +24,8 @@ pub struct Registration {
     pub epoch: BrokerEpoch,
 }
 
-/// Registers this process with the controller. `intact` are the directories that lost nothing since their broker epoch.
+/// Registers this process with the controller. `intact` are the directories that have kept all committed records since
+/// their broker epoch.
 pub async fn register(
     components: &BrokerComponents,
     metadata: &MetadataRuntime,
@@ -42,7 +44,7 @@ pub async fn register(
         rack: components.config.rack.clone(),
         directories,
         features: features::supported(),
-        boot_id: components.boot_id.clone(),
+        boot_id: seam::boot_id(),
         start: unclean.into(),
         directory_epochs: intact,
         copied_directories: copied_directories(components)?,

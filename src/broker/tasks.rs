@@ -3,7 +3,7 @@
 //! Tasks that a node needs before its registration, or without the broker role, start in `Broker::start` and on the
 //! metadata thread.
 
-use super::components::{BrokerComponents, PeerFetchers};
+use super::components::{BrokerComponents, DataLifetime, PeerFetchers};
 use super::deleted_topics::make_room;
 use super::error::BrokerError;
 use super::metadata_runtime::MetadataRuntime;
@@ -66,6 +66,10 @@ pub fn reconciler(components: &BrokerComponents) -> Result<(Reconciler, Reconcil
         dirs: components.dirs.clone(),
         table: components.table.clone(),
         config: components.config.clone(),
+        journal_file_bytes: match components.lifetime {
+            DataLifetime::Durable => seam::journal_file_bytes(),
+            DataLifetime::Disposable => 0,
+        },
         roles: role_changes.clone(),
         deletions: requests,
     })?;

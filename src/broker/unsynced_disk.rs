@@ -16,7 +16,7 @@ struct UnsyncedFile(Arc<dyn File>);
 #[deny(clippy::missing_trait_methods)]
 impl Disk for UnsyncedDisk {
     forward_calls!(|disk| disk.0 => list, has_dir, create_dir, make_private, rename, link, remove, modified, identity,
-        lock, volume, space);
+        lock, volume, preallocated, space);
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         Ok(Arc::new(UnsyncedFile(self.0.open(path, how)?)))

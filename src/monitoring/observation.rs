@@ -23,6 +23,7 @@ use mirror::ObservedMirror;
 use net::ConnectionUsage;
 use raft::QuorumStatus;
 use replication::partition::changes::PartitionOffsets;
+use replication::partition::committer::CommitReport;
 use replication::partition::replica::{Replica, TierUsage};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,6 +94,7 @@ pub struct Observation {
     pub offline_replicas: usize,
     pub damage: ObservedDamage,
     pub log_dirs: Vec<Arc<DirHandle>>,
+    pub commits: Vec<(Arc<DirHandle>, CommitReport)>,
     pub cordoned_dirs: Vec<common::types::Uuid>,
     /// Whether partitions have metrics of their own.
     pub shows_partitions: bool,
@@ -222,6 +224,9 @@ impl Observation {
             damage: broker.map(ObservedDamage::of).unwrap_or_default(),
             cordoned_dirs: broker.map_or(vec![], |broker| image.brokers.cordoned_dirs(broker.id).to_vec()),
             log_dirs: broker.map_or(vec![], |broker| broker.dirs.all().to_vec()),
+            commits: broker.map_or(vec![], |broker| {
+                broker.replicas.committers().iter().map(|it| (it.dir().clone(), it.report())).collect()
+            }),
             groups: broker.map(|broker| broker.services.group_lags.borrow().clone()).unwrap_or_default(),
             group_counts: broker
                 .map(|broker| broker.services.group_counts.borrow().clone())

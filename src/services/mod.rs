@@ -31,7 +31,6 @@ pub mod transactions;
 use activity::ActivityHistory;
 use backup::{BackupServices, Backups};
 use balancer::BalancerStatus;
-use config::{Overrides, TopicConfig};
 use coordinator::group::census::GroupCounts;
 use coordinator::group::config::GroupConfig;
 use coordinator::group::groups::GroupCoordinator;
@@ -98,8 +97,6 @@ pub struct Services {
     pub(crate) oversized: oversized_records::OversizedRecords,
     failed_links: Mutex<FailedLinks>,
     leaders: LeaderClient,
-    /// `log.flush.interval.messages` in the configuration file.
-    static_flush_messages: i64,
     coordinator_tasks: LeaderTasks,
 }
 
@@ -168,7 +165,6 @@ impl Services {
             lag_wanted: Notify::new(),
             activity: Mutex::default(),
             leaders: leaders(brokers.clone()),
-            static_flush_messages: TopicConfig::resolve(&config, &Overrides::new()).flush_messages,
             brokers,
             failed_links: Mutex::default(),
             coordinator_tasks: LeaderTasks::default(),

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::checkpoint::{CheckpointError, MetaProperties};
 use crate::disk::{Disk, DiskErrorKind, classify_error, create_dir_durably};
 
-pub use handle::{BOOT_FILE, DirHandle, OnFailure, PartitionDir, read_text};
+pub use handle::{BOOT_FILE, DirHandle, OnFailure, PartitionDir, is_journal_current, read_text};
 pub use kafka::{FormattedUser, formatted_users, protect_formatted_users, write_bootstrap};
 pub use name::{DirKind, PartitionName};
 

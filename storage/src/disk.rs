@@ -15,6 +15,7 @@ mod forward;
 mod loaded;
 mod lock;
 mod optional;
+mod preallocation;
 mod read_buffer;
 mod read_mode;
 mod real;
@@ -115,6 +116,11 @@ pub trait Disk: Send + Sync + Debug + 'static {
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>>;
     /// The size of the file system of `dir`.
     fn volume(&self, dir: &Path) -> io::Result<Volume>;
+    /// The bytes behind the end of the file that the file system has set aside for appends, and takes back when it runs
+    /// out of space. `None` if it never does so.
+    fn preallocated(&self, _path: &Path) -> io::Result<Option<u64>> {
+        Ok(None)
+    }
     /// Whether `dir` has space for records, now and later.
     fn space(&self, _dir: &Path) -> Arc<Space> {
         Arc::default()

@@ -14,6 +14,7 @@ pub mod disk;
 pub mod epochs;
 pub mod files;
 pub mod index;
+pub mod journal;
 pub mod kafka_releases;
 pub mod kafka_uuid;
 pub mod log;

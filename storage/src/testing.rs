@@ -1,5 +1,9 @@
 //! Helpers for the tests of all packages.
 
+mod crashed_dir;
+
+pub use crashed_dir::CrashedDir;
+
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::fmt::Display;

@@ -56,7 +56,7 @@ fn set_time(disk: &FaultDisk) -> &FaultDisk {
 impl Disk for ProcessDisk {
     forward_calls!(|disk| disk.liveness.guard(&disk.disk)? => list, create_dir, make_private, rename, link, remove,
         sync_dir, sync_all_after, modified, identity, lock);
-    forward_calls!(|disk| disk.disk => volume, space);
+    forward_calls!(|disk| disk.disk => volume, preallocated, space);
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = self.liveness.guard(&self.disk).map(set_time)?.open(path, how)?;

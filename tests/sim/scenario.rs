@@ -4,6 +4,7 @@
 mod backed_up_changes;
 mod backups;
 mod balancing;
+mod blackout;
 mod combined;
 mod damaged_files;
 mod failing_jobs;
@@ -102,7 +103,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 40] = [
+pub const SCENARIOS: [Scenario; 41] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
@@ -110,6 +111,7 @@ pub const SCENARIOS: [Scenario; 40] = [
     ("failing_jobs", failing_jobs::run),
     ("rewinds", failing_jobs::rewinds::run),
     ("fifo", fifo::run),
+    ("blackout", blackout::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
     ("lost_vote", lost_vote::run),

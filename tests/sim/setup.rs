@@ -42,7 +42,7 @@ pub struct Setup {
     pub first: Machine,
     /// The nodes are in so many racks in turn, or in none.
     pub racks: usize,
-    /// Records are synced before they are acknowledged.
+    /// Records are synced before they are acknowledged, which is the default. Otherwise topics have write caching.
     pub syncs: bool,
     /// The operator removes live voters. Otherwise controllers may lose their directories.
     pub takes_votes: bool,
@@ -164,8 +164,8 @@ impl Setup {
         ];
         overrides
             .extend(usize::from(id).checked_rem(self.racks).map(|rack| ("broker.rack", rack.to_string())));
-        if self.syncs {
-            overrides.push(("log.flush.interval.messages", "1".to_owned()));
+        if !self.syncs {
+            overrides.push(("drave.write.caching", "true".to_owned()));
         }
         if self.is_secured {
             overrides.extend(security());

@@ -6,12 +6,12 @@ use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, ErrorKind, Write};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 const OPTIONS: &std::ffi::CStr = c"size=128m";
-/// The size of an ext4 file system.
-const EXT4_BYTES: u64 = 128 << 20;
+/// The size of a loop device, in a sparse file. XFS needs 300 MiB.
+const DEVICE_BYTES: u64 = 512 << 20;
 /// Freezes the file system at `$0` until the end of the input.
 const FREEZE: &str = r#"
     mountpoint -q "$0" && fsfreeze --freeze "$0" || exit 0
@@ -25,6 +25,12 @@ const CHUNK: usize = 256 * PAGE;
 /// A small file system, unmounted when dropped.
 pub struct SmallDisk {
     at: PathBuf,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum FileSystem {
+    Ext4,
+    Xfs,
 }
 
 /// A disk that does not respond to writes until this is dropped.
@@ -42,18 +48,45 @@ impl SmallDisk {
         Ok(SmallDisk { at })
     }
 
-    /// Mounts a disk that can hang. Needs root, `mkfs.ext4`, `fsfreeze` and loop devices.
-    pub fn mount_ext4(at: PathBuf) -> io::Result<SmallDisk> {
+    /// Mounts a file system on a loop device. Needs root.
+    pub fn format(at: PathBuf, kind: FileSystem) -> io::Result<SmallDisk> {
+        let (mkfs, force) = match kind {
+            FileSystem::Ext4 => ("mkfs.ext4", "-F"),
+            FileSystem::Xfs => ("mkfs.xfs", "-f"),
+        };
+        require(&[mkfs, "mount"]);
         std::fs::create_dir_all(&at)?;
-        require(&["mkfs.ext4", "mount", "mountpoint", "fsfreeze"]);
-        let image = at.with_extension("ext4");
-        File::create(&image)?.set_len(EXT4_BYTES)?;
-        succeed(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&image))?;
-        succeed(Command::new("mount").args(["-o", "loop"]).args([&image, &at]))?;
-        let disk = SmallDisk { at };
+        File::create(device(&at))?.set_len(DEVICE_BYTES)?;
+        succeed(Command::new(mkfs).args(["-q", force]).arg(device(&at)))?;
+        SmallDisk::mount_device(at)
+    }
+
+    fn mount_device(at: PathBuf) -> io::Result<SmallDisk> {
+        succeed(Command::new("mount").args(["-o", "loop"]).args([&device(&at), &at]))?;
+        Ok(SmallDisk { at })
+    }
+
+    /// Mounts a disk that can hang.
+    pub fn mount_ext4(at: PathBuf) -> io::Result<SmallDisk> {
+        require(&["mountpoint", "fsfreeze"]);
+        let disk = SmallDisk::format(at, FileSystem::Ext4)?;
         // A container may be allowed to mount it, but not to freeze it.
         drop(disk.hang()?);
         Ok(disk)
+    }
+
+    /// From now on nothing reaches the device, as in a power failure. The command works for ext4 too.
+    pub fn cut_off(&self) {
+        succeed(Command::new("xfs_io").args(["-x", "-c", "shutdown"]).arg(&self.at)).unwrap();
+    }
+
+    /// Mounts a copy of the device, which shares no page cache with it.
+    pub fn replace_by_copy(self) -> SmallDisk {
+        let (at, copy) = (self.at.clone(), self.at.with_extension("copy"));
+        succeed(Command::new("cp").args([&device(&at), &copy])).unwrap();
+        drop(self);
+        std::fs::rename(copy, device(&at)).unwrap();
+        SmallDisk::mount_device(at).unwrap()
     }
 
     /// Stops the disk until the result is dropped.
@@ -94,6 +127,10 @@ impl SmallDisk {
     fn ballast(&self) -> PathBuf {
         self.at.join("ballast")
     }
+}
+
+fn device(at: &Path) -> PathBuf {
+    at.with_extension("device")
 }
 
 fn succeed(command: &mut Command) -> io::Result<()> {

@@ -25,7 +25,7 @@ pub use clock_guard::{ClockDoubt, ClockGuard, ClockReading, DeletionHold};
 pub use dedicated::transfer_threads;
 pub use dedicated::{run_dedicated, spawn_dedicated};
 pub use isolated::IsolatingDisk;
-pub use machine::{boot_id, device, disk, write_back_chunk};
+pub use machine::{boot_id, device, disk, journal_file_bytes, mount_id, write_back_chunk};
 pub use panics::{CatchPanic, PLEASE_REPORT, catch_panic, end_process_on_panic};
 pub use steady_clock::SteadyClock;
 pub use task_threads::TaskThreads;

@@ -186,7 +186,6 @@ impl Key {
     pub(super) const fn doc(self, doc: &'static str) -> Key {
         Key { doc, ..self }
     }
-    #[cfg_attr(not(test), expect(dead_code, reason = "the previous release knows all keys"))]
     pub(super) const fn since(self, since: i16) -> Key {
         Key { since, ..self }
     }

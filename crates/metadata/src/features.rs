@@ -74,6 +74,11 @@ pub fn has_streams_groups(image: &MetadataImage) -> bool {
     image.feature_level(STREAMS_VERSION) >= 1
 }
 
+/// Whether every controller knows `ReportCrashedLogs`.
+pub fn has_crash_reports(image: &MetadataImage) -> bool {
+    image.drave_version() >= NEWEST_LEVEL
+}
+
 /// The error message for a setting of a topic or group that there can be nodes without. `None` if all nodes know it.
 pub fn setting_needs(image: &MetadataImage, key: &str) -> Option<String> {
     let since = config::keys::level(key);
@@ -82,8 +87,7 @@ pub fn setting_needs(image: &MetadataImage, key: &str) -> Option<String> {
 
 fn needs(subject: &str, level: i16) -> String {
     format!(
-        "{subject} require {DRAVE_VERSION} {level}: once all nodes run this release, run kafka-features.sh \
-         upgrade --feature {DRAVE_VERSION}={level}"
+        "{subject} require {DRAVE_VERSION} {level}: once all nodes run this release, run `drave feature upgrade`"
     )
 }
 

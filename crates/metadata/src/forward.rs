@@ -137,6 +137,7 @@ commands! {
     47, 1, DeleteKeepingBackups;
     48, 1, DistrustMetadata;
     49, 1, ReportLogs;
+    50, 1, ReportCrashedLogs;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

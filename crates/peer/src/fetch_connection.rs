@@ -123,32 +123,27 @@ impl FetchConnection {
         Ok(())
     }
 
-    /// The response with the next correlation id, which a stream may send ahead of the requests. If the future is
-    /// dropped, the connection closes.
+    /// The response with the next correlation id, which a stream may send ahead of the requests. Nothing is lost if the
+    /// future is dropped. Only with `may_block` does the task wait in the read itself.
     pub async fn receive(
         &mut self,
         idle_timeout: Duration,
+        may_block: bool,
         on_progress: OnProgress<'_>,
     ) -> Result<Bytes, PeerUnreachable> {
-        let Some(mut idle) = self.idle.take() else {
+        let Some(idle) = &mut self.idle else {
             return Err(self.unreachable(&io::ErrorKind::NotConnected.into(), false));
         };
-        let response = idle.receive(idle_timeout, on_progress).await;
-        let response = response.map_err(|error| self.unreachable(&error, false))?;
-        self.idle = Some(idle);
-        Ok(response)
+        let response = idle.receive(idle_timeout, may_block, on_progress).await;
+        response.map_err(|error| {
+            self.idle = None;
+            self.unreachable(&error, false)
+        })
     }
 
     /// Whether the response that [`FetchConnection::receive`] returns next has been read already.
     pub fn has_response(&self) -> bool {
         self.idle.as_ref().is_some_and(|idle| idle.input.has_frame())
-    }
-
-    /// Reads as much of the next response as has arrived.
-    pub fn read_arrived(&mut self) {
-        if let Some(idle) = &mut self.idle {
-            idle.input.read_arrived();
-        }
     }
 
     /// The open connection, unless the login of this node has ended.
@@ -188,7 +183,7 @@ impl IdleStream {
         on_progress: OnProgress<'_>,
     ) -> io::Result<Bytes> {
         self.send(key, version, body, idle_timeout).await?;
-        self.receive(idle_timeout, on_progress).await
+        self.receive(idle_timeout, true, on_progress).await
     }
 
     async fn send(&mut self, key: i16, version: i16, body: &[u8], idle_timeout: Duration) -> io::Result<()> {
@@ -203,10 +198,15 @@ impl IdleStream {
         limit(idle_timeout, sent).await
     }
 
-    async fn receive(&mut self, idle_timeout: Duration, on_progress: OnProgress<'_>) -> io::Result<Bytes> {
+    async fn receive(
+        &mut self,
+        idle_timeout: Duration,
+        may_block: bool,
+        on_progress: OnProgress<'_>,
+    ) -> io::Result<Bytes> {
+        let mut response = self.response(idle_timeout, may_block, on_progress).await?;
         let id = self.awaited_id;
         self.awaited_id = id.wrapping_add(1);
-        let mut response = self.response(idle_timeout, on_progress).await?;
         if let Some((addressee, address)) = self.unverified.take() {
             addressee.verify(&address, &response)?;
         }
@@ -218,13 +218,21 @@ impl IdleStream {
     }
 
     /// The next frame, without its length.
-    async fn response(&mut self, idle_timeout: Duration, on_progress: OnProgress<'_>) -> io::Result<Bytes> {
+    async fn response(
+        &mut self,
+        idle_timeout: Duration,
+        may_block: bool,
+        on_progress: OnProgress<'_>,
+    ) -> io::Result<Bytes> {
         let (mut blocking_reads, mut reported_at) = (0, None);
         loop {
             if let Some(response) = self.input.buffered()? {
                 return Ok(response);
             }
-            if self.wait != ResponseWait::InRead || blocking_reads == MAX_BLOCKING_READS {
+            if !may_block && self.wait != ResponseWait::AlwaysInEventLoop {
+                self.input.avoid_blocking();
+            }
+            if !may_block || self.wait != ResponseWait::InRead || blocking_reads == MAX_BLOCKING_READS {
                 self.receive_in_event_loop(idle_timeout).await?;
                 if !self.input.has_frame()
                     && reported_at.get_or_insert_with(Instant::now).elapsed() >= PROGRESS_INTERVAL

@@ -32,7 +32,7 @@ pub(crate) enum WalJob {
 #[derive(Debug)]
 pub(crate) enum WalWriter {
     Thread(mpsc::Sender<WalJob>),
-    Inline(Box<Mutex<Journal>>),
+    Inline(Box<Mutex<OpenWal>>),
     Task(tasks::UnboundedSender<WalJob>),
 }
 
@@ -53,17 +53,17 @@ const MAX_BATCH: usize = 4096;
 impl WalWriter {
     #[expect(clippy::disallowed_methods, reason = "simulations use another executor")]
     pub fn start(wal: Wal, executor: &DiskExecutor) -> io::Result<WalWriter> {
-        let journal = Journal { wal, committed: None, failed: None, is_closed: false };
+        let open = OpenWal { wal, committed: None, failed: None, is_closed: false };
         match executor {
-            DiskExecutor::Inline => Ok(WalWriter::Inline(Box::new(Mutex::new(journal)))),
+            DiskExecutor::Inline => Ok(WalWriter::Inline(Box::new(Mutex::new(open)))),
             DiskExecutor::Threads => {
                 let (jobs, queue) = mpsc::channel();
-                std::thread::Builder::new().name("raft-log".into()).spawn(move || journal.run(&queue))?;
+                std::thread::Builder::new().name("raft-log".into()).spawn(move || open.run(&queue))?;
                 Ok(WalWriter::Thread(jobs))
             }
             DiskExecutor::Paced(pace) => {
                 let (jobs, queue) = tasks::unbounded_channel();
-                spawn(journal.run_paced(queue, pace.clone()));
+                spawn(open.run_paced(queue, pace.clone()));
                 Ok(WalWriter::Task(jobs))
             }
         }
@@ -71,7 +71,7 @@ impl WalWriter {
 
     pub fn submit(&self, job: WalJob) {
         match self {
-            WalWriter::Inline(journal) => journal.lock().write(vec![job]),
+            WalWriter::Inline(open) => open.lock().write(vec![job]),
             // The thread ends before its senders only after a panic. The task ends with its runtime.
             WalWriter::Thread(jobs) => _ = jobs.send(job).map_err(|mpsc::SendError(job)| job.reject()),
             WalWriter::Task(jobs) => _ = jobs.send(job).map_err(|tasks::error::SendError(job)| job.reject()),
@@ -81,7 +81,7 @@ impl WalWriter {
 
 /// The log and the pending commit point.
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct OpenWal {
     wal: Wal,
     committed: Option<LogId>,
     /// The first error. Records since the last success may be lost, so nothing is written after it.
@@ -89,7 +89,7 @@ pub(crate) struct Journal {
     is_closed: bool,
 }
 
-impl Journal {
+impl OpenWal {
     fn run(mut self, queue: &mpsc::Receiver<WalJob>) {
         while let Ok(job) = queue.recv() {
             let mut batch = vec![job];

@@ -6,7 +6,6 @@ use crate::api::context::Context;
 use crate::api::request_merge::{MergedTopics, merged};
 use crate::api::topics::by_name;
 use crate::api::{Api, ApiReply, Handled, auto_create, metadata_lag};
-use crate::services::transactions::durable_transactions;
 use common::types::{ErrorCode, ProducerIdAndEpoch};
 use coordinator::connection_order::REPLACED_CONNECTION;
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
@@ -109,7 +108,7 @@ async fn ask(
     action: TransactionAction,
 ) -> TransactionOutcome {
     let request = TransactionRequest { id: id.to_string(), action, connected_at: Some(cx.connected_at()) };
-    durable_transactions::request(&cx.node.services, request).await
+    cx.node.services.transactions.request(request).await
 }
 
 impl Api for AddPartitionsToTxnRequest {

@@ -133,6 +133,17 @@ pub(super) const METRICS: &[Metric] = &[
     )
     .by(DIRECTORY),
     gauge(
+        MetricName::Plain("drave_log_directory_commit_wait_seconds"),
+        "How long the last append in the log directory took to become durable, or the present ones have waited.",
+        |at, out| {
+            for (dir, report) in &at.commits {
+                let wait = report.last_wait.max(report.current_wait);
+                out.gauge(&[&dir.path().display().to_string()], wait.as_secs_f64());
+            }
+        },
+    )
+    .by(DIRECTORY),
+    gauge(
         MetricName::Plain("drave_log_directory_backlog_bytes"),
         "Bytes that await write-back to the log directory's disk.",
         |at, out| each_disk(at, out, |disk| Some(disk.backlog())),

@@ -76,6 +76,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("truncation", elections::truncated_records),
     ("lag", |node| slow_groups::problems(&node.services)),
     ("log", elections::conflicts),
+    ("log", replicas::kept_journals),
     ("log", replicas::log_faults),
     ("log", replicas::offline_replicas),
     ("log", replicas::stray_directories),

@@ -10,6 +10,7 @@ use metadata::image::{ConfigResource, TopicImage};
 use replication::partition::data_loss::DataLoss;
 use replication::partition::replica::LogFault;
 use std::collections::BTreeMap;
+use storage::journal::is_kept_journal;
 
 const LOSS_ACKNOWLEDGED: &str = TopicSetting::DATA_LOSS_ACKNOWLEDGED_AT.name;
 
@@ -110,7 +111,8 @@ pub(super) fn blocked_reassignments(node: &BrokerContext) -> Vec<Problem> {
 }
 
 pub(super) fn stray_directories(node: &BrokerContext) -> Vec<Problem> {
-    let strays = node.replicas.strays().all();
+    let mut strays = node.replicas.strays().all();
+    strays.retain(|path| !is_kept_journal(path));
     if strays.is_empty() {
         return vec![];
     }
@@ -120,6 +122,24 @@ pub(super) fn stray_directories(node: &BrokerContext) -> Vec<Problem> {
         "clients cannot read their records, and retention does not delete them",
         "to get the records back, copy these directories into an empty folder, and run `drave import` on that; then \
          delete the directories that end in -stray",
+    );
+    vec![problem.warning()]
+}
+
+pub(super) fn kept_journals(node: &BrokerContext) -> Vec<Problem> {
+    let files = node.replicas.strays().all().into_iter().filter(|path| is_kept_journal(path));
+    let paths = Vec::from_iter(files.map(|path| path.display().to_string()));
+    if paths.is_empty() {
+        return vec![];
+    }
+    let problem = Problem::new(
+        format!(
+            "node {} has set a journal aside that was damaged, or older than its logs: {}",
+            node.id,
+            abridged(&paths)
+        ),
+        "after a power failure, partitions without another replica may lack their last records",
+        "the node's log says which it was; check those partitions, then delete these files",
     );
     vec![problem.warning()]
 }

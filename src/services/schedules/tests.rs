@@ -59,6 +59,7 @@ fn reconciler(broker: &LocalBroker) -> Reconciler {
     let disk: Arc<dyn Disk> = Arc::new(FaultDisk::new(1));
     let dirs = LogDirs::open(&disk, &["/data".into()], ME.0, &mut || DIRECTORY, Arc::new(|_| {})).unwrap();
     let context = ReconcilerContext {
+        journal_file_bytes: 0,
         me: ME,
         env: LogEnv { files: Arc::new(FileCache::new(disk.clone(), 100)), disk },
         dirs: Arc::new(dirs),

@@ -100,11 +100,8 @@ pub(crate) fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewT
     let replication_factor = config.offsets.topic_replication_factor.with_brokers(brokers);
     let mut configs =
         state_configs(replication_factor, (replication_factor - 1).clamp(1, 2).into(), SEGMENT_BYTES);
-    let fixed = [
-        (TopicSetting::CLEANUP_POLICY.name, "compact"),
-        (TopicSetting::DELETION_PROTECTION.name, "true"),
-        (TopicSetting::FLUSH_MESSAGES.name, "1"),
-    ];
+    let fixed =
+        [(TopicSetting::CLEANUP_POLICY.name, "compact"), (TopicSetting::DELETION_PROTECTION.name, "true")];
     let tiered = [
         (REMOTE_STORAGE, "true"),
         (TopicSetting::RETENTION_MS.name, "-1"),

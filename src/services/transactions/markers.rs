@@ -1,6 +1,5 @@
 //! Transaction markers: written by this broker as the leader of partitions, and sent by it as a coordinator.
 
-use super::durable_transactions::{is_durable, sync_all, sync_state};
 use super::hanging_transactions::abort_older;
 use crate::services::Services;
 use common::retries::RetryBackoff;
@@ -101,14 +100,9 @@ pub(crate) async fn send_markers(services: Arc<Services>, partition: i32, epoch:
                 again = false;
                 serial += 1;
                 backoff = None;
-                let (durable, others): (Vec<_>, Vec<_>) =
-                    ending.into_iter().partition(|it| is_durable(&services, &it.partitions));
-                for (ending, syncs) in [(durable, true), (others, false)] {
-                    if !ending.is_empty() {
-                        let writer =
-                            MarkerWriter { services: services.clone(), partition, epoch, serial, syncs };
-                        rounds.spawn(writer.finish(ending));
-                    }
+                if !ending.is_empty() {
+                    let writer = MarkerWriter { services: services.clone(), partition, epoch, serial };
+                    rounds.spawn(writer.finish(ending));
                 }
             }
             Err(code) => {
@@ -134,8 +128,6 @@ struct MarkerWriter {
     epoch: LeaderEpoch,
     /// Counts the rounds in that epoch. A producer's next transaction ends in a later round.
     serial: u64,
-    /// The transactions must survive a power failure.
-    syncs: bool,
 }
 
 impl MarkerWriter {
@@ -143,10 +135,6 @@ impl MarkerWriter {
     async fn finish(self, mut ending: Vec<EndingTransaction>) {
         let mut images = self.services.broker.metadata.watch();
         let mut backoff = RetryBackoff::new(RETRY_INTERVAL);
-        while self.syncs && sync_state(&self.services, self.partition).await.is_err() {
-            backoff.wait_unless(images.changed()).await;
-        }
-        backoff.restart();
         loop {
             images.mark_unchanged();
             let marked = self.send(&ending).await;
@@ -189,9 +177,6 @@ impl MarkerWriter {
             marked[place].insert(partition);
         }
         for (transaction, marked) in ending.iter().zip(&mut marked) {
-            if self.syncs && sync_all(&self.services, marked).await.is_err() {
-                marked.clear();
-            }
             if !marked.is_empty() && self.record_missed_commits(transaction).await.is_err() {
                 marked.clear();
             }

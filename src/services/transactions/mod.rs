@@ -1,6 +1,5 @@
 //! Transactions and idempotent producers.
 
-pub mod durable_transactions;
 pub mod hanging_transactions;
 pub mod markers;
 pub mod producer_ids;

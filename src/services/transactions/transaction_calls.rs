@@ -1,4 +1,4 @@
-//! Private requests between brokers that keep transactions atomic across power failures and lost state.
+//! Private requests between brokers that keep transactions atomic across lost state.
 
 use super::{hanging_transactions, topic_transactions};
 use bytes::Bytes;
@@ -26,16 +26,25 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// wait for each other.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum TransactionCall {
-    /// Asks a leader for its log end offset, once that is committed, and for its ISR. Fails in any other leader epoch.
+    /// Only 0.8.0 sends these two, to have a transaction synced. It takes UNSUPPORTED_VERSION for success.
     CommittedEnd(TopicPartition, LeaderEpoch),
-    /// Has a replica sync the records below an offset.
     Sync(TopicPartition, Offset),
     /// Asks the leader of some `__transaction_state` partitions for the state of producers.
-    FindProducers { partitions: Vec<(i32, LeaderEpoch)>, producers: BTreeSet<i64> },
+    FindProducers {
+        partitions: Vec<(i32, LeaderEpoch)>,
+        producers: BTreeSet<i64>,
+    },
     /// Has the coordinator of a transactional id end a producer epoch.
-    Fence { id: String, producer_id: i64, epoch: i16 },
+    Fence {
+        id: String,
+        producer_id: i64,
+        epoch: i16,
+    },
     /// Has the leader of some `__transaction_state` partitions abort the open transactions that include these topics.
-    AbortInTopics { partitions: Vec<(i32, LeaderEpoch)>, topics: BTreeSet<String> },
+    AbortInTopics {
+        partitions: Vec<(i32, LeaderEpoch)>,
+        topics: BTreeSet<String>,
+    },
 }
 
 /// Serves the calls on this broker, and sends them to others.
@@ -72,13 +81,12 @@ impl TransactionCalls {
     }
 
     pub async fn serve(&self, call: TransactionCall) -> Result<Bytes, ErrorCode> {
-        let (replicas, coordinator) = (&self.broker.replicas, &*self.coordinator);
+        let coordinator = &*self.coordinator;
         let response = async {
             match call {
-                TransactionCall::CommittedEnd(at, epoch) => {
-                    replicas.get(at)?.committed_end(epoch).await.map(to_json)
+                TransactionCall::CommittedEnd(..) | TransactionCall::Sync(..) => {
+                    Err(ErrorCode::UnsupportedVersion)
                 }
-                TransactionCall::Sync(at, end) => replicas.get(at)?.sync_up_to(end).await.map(to_json),
                 TransactionCall::FindProducers { partitions, producers } => {
                     hanging_transactions::find_here(coordinator, &partitions, &producers).await.map(to_json)
                 }

@@ -1,6 +1,5 @@
 //! The coordinator of a transactional id, on this broker or another one.
 
-use super::durable_transactions;
 use crate::services::Services;
 use common::types::{BrokerId, ErrorCode, ProducerIdAndEpoch};
 use coordinator::transaction::command::{TransactionAction, TransactionOutcome, TransactionRequest};
@@ -52,7 +51,7 @@ pub async fn include(
         TransactionAction::Verify { producer, partitions }
     };
     let request = TransactionRequest { id: id.to_owned(), action, connected_at: None };
-    match durable_transactions::request(services, request).await {
+    match services.transactions.request(request).await {
         TransactionOutcome::Refused(code) => Err(code),
         TransactionOutcome::Missing(missing) if !missing.is_empty() => Err(ErrorCode::TransactionAbortable),
         _ => Ok(()),

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use crate::sync::Mutex;
@@ -16,9 +17,14 @@ use crate::segment::directory::if_exists;
 /// Called once when a directory fails, on the thread that noticed it. Must not block or use the directory.
 pub type OnFailure = Arc<dyn Fn(&DirHandle) + Send + Sync>;
 
-/// The file with the boot id of the machine, the broker epoch in which the directory was last used, and the identity of
-/// the directory's lock file: `BOOT EPOCH IDENTITY`. Removed when the directory fails.
+/// The file with the mount and the broker epoch in which the directory was last used, and the identity of the
+/// directory's lock file: `mount:MOUNT EPOCH IDENTITY`. Releases up to 0.8.0 write the boot id instead of the first
+/// word, and take any other for a reboot.
 pub const BOOT_FILE: &str = "boot.id";
+const MOUNT_PREFIX: &str = "mount:";
+/// An empty file: all logs were recovered on the mount that the boot file names, and the directory has not failed
+/// since. It needs no sync, because it counts only on that mount.
+const RECOVERED_FILE: &str = "drave-recovered";
 /// Size limit for reading that file.
 const BOOT_FILE_MAX_BYTES: u64 = 256;
 
@@ -40,6 +46,7 @@ pub struct DirHandle {
     failure: OnceLock<String>,
     on_failure: OnFailure,
     previous_broker_epoch: OnceLock<Option<i64>>,
+    has_boot_record: AtomicBool,
     space: Arc<Space>,
     _lock: Box<dyn Send + Sync>,
 }
@@ -72,6 +79,7 @@ impl DirHandle {
             failure,
             on_failure,
             previous_broker_epoch,
+            has_boot_record: AtomicBool::new(false),
             space,
             _lock: lock,
         }
@@ -106,18 +114,9 @@ impl DirHandle {
             return;
         }
         tracing::error!(dir = %self.path.display(), error = %why, "log directory failed and is now offline");
-        self.remove_boot_file();
+        // A file system that refuses this has to be mounted again.
+        let _ = self.disk.remove(&self.path.join(RECOVERED_FILE));
         (self.on_failure)(self);
-    }
-
-    /// Removes the boot file, because unsynced data is lost if the file system is mounted again in the same boot. On a
-    /// read-only file system the operator must do it.
-    fn remove_boot_file(&self) {
-        let path = self.path.join(BOOT_FILE);
-        if let Err(error) = if_exists(self.disk.remove(&path)) {
-            tracing::error!(%error, "cannot delete {}: run `drave node mark remounted {}` before the next start \
-                unless the machine reboots, or lost records will be treated as present", path.display(), self.path.display());
-        }
     }
 
     /// Classifies `error`, and takes the directory offline if it has failed.
@@ -189,17 +188,39 @@ impl DirHandle {
         self.run(|disk| CleanShutdown { broker_epoch }.write(disk, &self.path))
     }
 
-    /// The broker epoch in which the directory was last used, if it was used in this boot of the machine and has not
-    /// failed since. A crash of that process lost no written data. An empty boot id never matches.
+    /// The broker epoch in which the directory was last used, if that was on `mount` and the directory has not failed.
+    /// A crash of that process lost no written data. An empty `mount` is unknown, and never matches.
+    pub fn epoch_on_mount(&self, mount: &str) -> io::Result<Option<i64>> {
+        let is_recovered =
+            self.run(|disk| if_exists(disk.identity(&self.path.join(RECOVERED_FILE))))?.is_some();
+        let is_same = |(last, _): &(String, i64)| is_recovered && !mount.is_empty() && last == mount;
+        Ok(self.last_use()?.filter(is_same).map(|(_, epoch)| epoch))
+    }
+
+    /// The mount and the broker epoch in which a release with a journal last used this very directory.
     ///
-    /// A copy of the directory contains the same boot id, but its lock file has another identity. Tools that restore
+    /// A copy of the directory contains the same boot file, but its lock file has another identity. Tools that restore
     /// files in place keep the lock file. The controller therefore also compares the epoch with the last one that it
     /// registered.
-    pub fn epoch_in_boot(&self, boot_id: &str) -> io::Result<Option<i64>> {
-        let text = self.run(|disk| read_text(disk, &self.path.join(BOOT_FILE)))?;
-        let Some(text) = text.filter(|_| !boot_id.is_empty()) else { return Ok(None) };
-        let epoch = text.strip_suffix(&self.identity_suffix()?).and_then(|text| text.strip_prefix(boot_id));
-        Ok(epoch.and_then(|epoch| epoch.trim_start().parse().ok()))
+    pub fn last_use(&self) -> io::Result<Option<(String, i64)>> {
+        let Some(text) = self.run(|disk| read_text(disk, &self.path.join(BOOT_FILE)))? else {
+            return Ok(None);
+        };
+        let own =
+            text.strip_suffix(&self.identity_suffix()?).and_then(|text| text.strip_prefix(MOUNT_PREFIX));
+        let fields = own.and_then(|text| text.rsplit_once(' '));
+        Ok(fields.and_then(|(mount, epoch)| Some((mount.to_owned(), epoch.parse().ok()?))))
+    }
+
+    /// All logs are recovered, and the controller knows which of them may lack records. Without this mark, the next
+    /// start recovers as after a power failure.
+    pub fn mark_recovered(&self) {
+        let _ = self.run(|disk| disk.open(&self.path.join(RECOVERED_FILE), Open::Create));
+    }
+
+    /// Must precede [`Self::record_boot`] with another mount.
+    pub fn unmark_recovered(&self) -> io::Result<()> {
+        self.run(|disk| if_exists(disk.remove(&self.path.join(RECOVERED_FILE)))).map(drop)
     }
 
     /// Whether the directory was copied since its last use, as in a restore from a backup.
@@ -209,17 +230,25 @@ impl DirHandle {
         Ok(text.is_some_and(|text| !text.ends_with(&identity)))
     }
 
-    /// Records that the broker uses the directory in this boot, with this epoch. This discards the evidence of earlier
+    /// Records that the broker uses the directory on this mount, with this epoch. This discards the evidence of earlier
     /// losses, so the controller must know of them first. If it fails, there is no record: the next start after a crash
-    /// counts as one after a reboot.
-    pub fn record_boot(&self, boot_id: &str, broker_epoch: i64) -> io::Result<()> {
+    /// counts as one after a power failure.
+    pub fn record_boot(&self, mount: &str, broker_epoch: i64) -> io::Result<()> {
         let _one_writer = self.meta.lock();
-        let last = read_text(&*self.disk, &self.path.join(BOOT_FILE)).ok().flatten();
+        let path = self.path.join(BOOT_FILE);
+        // An offline directory fails here, and keeps the file that its journal needs.
+        let text = format!("{MOUNT_PREFIX}{mount} {broker_epoch}{}", self.identity_suffix()?);
+        let last = read_text(&*self.disk, &path).ok().flatten();
         let previous = last.and_then(|text| text.rsplit(' ').nth(1)?.parse().ok());
         self.previous_broker_epoch.get_or_init(|| previous);
-        let text = format!("{boot_id} {broker_epoch}{}", self.identity_suffix()?);
-        let written = self.run(|disk| replace_file(disk, &self.path.join(BOOT_FILE), text.as_bytes()));
-        written.inspect_err(|_| self.remove_boot_file())
+        let written = self.run(|disk| replace_file(disk, &path, text.as_bytes()));
+        self.has_boot_record.store(written.is_ok(), Ordering::Relaxed);
+        written.inspect_err(|_| _ = self.disk.remove(&path))
+    }
+
+    /// Whether [`Self::record_boot`] has succeeded. Only then would the next start replay a journal.
+    pub fn has_boot_record(&self) -> bool {
+        self.has_boot_record.load(Ordering::Relaxed)
     }
 
     /// The broker epoch in which the last process used the directory. `None` if it is unknown, and before
@@ -258,6 +287,12 @@ impl DirHandle {
         }
         result
     }
+}
+
+/// Whether a journal in the log directory `dir` still fits its logs. It does not if an earlier release, which ignores
+/// it, has used them since.
+pub fn is_journal_current(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+    Ok(read_text(disk, &dir.join(BOOT_FILE))?.is_some_and(|text| text.starts_with(MOUNT_PREFIX)))
 }
 
 /// Reads the beginning of a small file. Returns `None` if it does not exist.

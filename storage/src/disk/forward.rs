@@ -39,6 +39,9 @@ macro_rules! forward_calls {
     (volume, $($to:tt)+) => {
         $crate::forward_calls!(@ volume(dir: &Path) -> io::Result<$crate::disk::Volume>, $($to)+);
     };
+    (preallocated, $($to:tt)+) => {
+        $crate::forward_calls!(@ preallocated(path: &Path) -> io::Result<Option<u64>>, $($to)+);
+    };
     (space, $($to:tt)+) => { $crate::forward_calls!(@ space(dir: &Path) -> Arc<$crate::disk::Space>, $($to)+); };
     (read_at, $($to:tt)+) => {
         $crate::forward_calls!(@ read_at(buf: &mut [u8], at: u64) -> io::Result<usize>, $($to)+);

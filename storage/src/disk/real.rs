@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
 use memmap2::MmapOptions;
-use rustix::fs::{Advice, fadvise, statvfs, syncfs};
+use rustix::fs::{Advice, FsWord, fadvise, statfs, statvfs, syncfs};
 use rustix::io::{Errno, pwrite, pwritev, retry_on_intr};
 
 use super::cached::{self, pread_cached};
@@ -30,6 +30,8 @@ const IOV_MAX: usize = 1024;
 const READAHEAD_STEP: usize = 64 * 1024;
 /// A file that was modified within this time is expected to receive further appends.
 const APPEND_INTERVAL: Duration = Duration::from_secs(2);
+
+const XFS_MAGIC: FsWord = 0x5846_5342;
 
 /// Also writes the pages that a call without waiting has skipped.
 const WRITE_AND_WAIT: libc::c_uint =
@@ -141,6 +143,15 @@ impl Disk for RealDisk {
         let found = statvfs(dir).map_err(|e| at_path(dir, e))?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         Ok(Volume { total: bytes(found.f_blocks), free: bytes(found.f_bavail) })
+    }
+
+    /// XFS sets aside up to the size of a growing file, for five minutes.
+    fn preallocated(&self, path: &Path) -> io::Result<Option<u64>> {
+        if statfs(path).map_err(|e| at_path(path, e))?.f_type != XFS_MAGIC {
+            return Ok(None);
+        }
+        let meta = fs::metadata(path).map_err(|e| at_path(path, e))?;
+        Ok(Some((meta.blocks() * 512).saturating_sub(meta.len().next_multiple_of(meta.blksize().max(1)))))
     }
 }
 

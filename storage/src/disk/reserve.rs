@@ -15,8 +15,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::preallocation::{PREALLOCATION_UNIT, Preallocation};
 use super::write_back::{PacedFile, WriteBack};
-use super::{Disk, DiskErrorKind, File, MeasuredSpace, Open, Space, classify_error};
+use super::{Disk, DiskErrorKind, File, MeasuredSpace, Open, Space, Volume, classify_error};
 use crate::forward_calls;
 use crate::sync::Mutex;
 
@@ -41,6 +42,7 @@ pub struct Reserve {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     space: Arc<Space>,
+    preallocation: Preallocation,
     /// Held while the file changes.
     changing: Mutex<()>,
 }
@@ -51,6 +53,8 @@ struct ReservingFile {
     file: Arc<dyn File>,
     reserve: Arc<Reserve>,
     paced: Arc<PacedFile>,
+    /// `None` if the file system preallocates nothing.
+    watched: Option<PathBuf>,
 }
 
 impl ReservingDisk {
@@ -66,7 +70,8 @@ impl ReservingDisk {
     ) -> ReservingDisk {
         let reserve = |(dir, write_back)| {
             let space = Arc::new(Space::on(write_back));
-            Arc::new(Reserve { disk: disk.clone(), dir, space, changing: Mutex::new(()) })
+            let preallocation = Preallocation::default();
+            Arc::new(Reserve { disk: disk.clone(), dir, space, preallocation, changing: Mutex::new(()) })
         };
         let reserves = dirs.into_iter().map(reserve).collect();
         ReservingDisk { disk, reserves }
@@ -110,7 +115,7 @@ impl Reserve {
     }
 
     /// Measures the free space of the directory, of which clients leave `min_free` bytes, by default
-    /// [`super::Volume::default_min_free`]. Restores the reserve if the directory was full. To be called regularly.
+    /// [`Volume::default_min_free`]. Restores the reserve if the directory was full. To be called regularly.
     /// Blocks.
     pub fn update(&self, min_free: Option<u64>) {
         self.measure(min_free);
@@ -141,8 +146,14 @@ impl Reserve {
         }
     }
 
+    fn volume(&self) -> io::Result<Volume> {
+        let Volume { total, free } = self.disk.volume(&self.dir)?;
+        Ok(Volume { total, free: free.saturating_add(self.preallocation.bytes()).min(total) })
+    }
+
     fn measure(&self, min_free: Option<u64>) {
-        let volume = match self.disk.volume(&self.dir) {
+        self.preallocation.measure(&*self.disk, &self.dir);
+        let volume = match self.volume() {
             Ok(volume) => volume,
             // A write to a failed disk takes the directory offline.
             Err(error) => return tracing::debug!(%error, "cannot determine free disk space"),
@@ -255,17 +266,25 @@ impl RandomBytes {
 
 #[deny(clippy::missing_trait_methods)]
 impl Disk for ReservingDisk {
-    forward_calls!(|disk| disk.disk => list, has_dir, make_private, link, sync_all_after, modified, identity, volume);
+    forward_calls!(|disk| disk.disk => list, has_dir, make_private, link, sync_all_after, modified, identity,
+        preallocated);
 
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = self.with_space(path, || self.disk.open(path, how))?;
-        Ok(match self.reserve(path) {
-            Some(reserve) if how != Open::Read => {
-                let paced = PacedFile::new(file.clone(), reserve.space.clone());
-                Arc::new(ReservingFile { file, reserve: reserve.clone(), paced })
-            }
-            _ => file,
-        })
+        let Some(reserve) = self.reserve(path) else { return Ok(file) };
+        // The space outlasts the process that has written the file.
+        let watched = reserve.preallocation.applies().then_some(path);
+        watched.inspect(|path| reserve.preallocation.watch(path));
+        if how == Open::Read {
+            return Ok(file);
+        }
+        let paced = PacedFile::new(file.clone(), reserve.space.clone());
+        let watched = watched.map(Path::to_owned);
+        Ok(Arc::new(ReservingFile { file, reserve: reserve.clone(), paced, watched }))
+    }
+
+    fn volume(&self, dir: &Path) -> io::Result<Volume> {
+        self.reserve(dir).map_or_else(|| self.disk.volume(dir), |reserve| reserve.volume())
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
@@ -306,6 +325,11 @@ impl File for ReservingFile {
         self.reserve.space.written(bytes);
         self.reserve.with_space(bytes, || self.reserve.space.during(|| self.file.write_at(parts, at)))?;
         self.paced.written(at, bytes);
+        if let Some(path) = &self.watched
+            && at / PREALLOCATION_UNIT < (at + bytes) / PREALLOCATION_UNIT
+        {
+            self.reserve.preallocation.watch(path);
+        }
         Ok(())
     }
 

@@ -118,6 +118,11 @@ impl WriteBack {
         self.backlog.load(Relaxed)
     }
 
+    /// All bytes that have gone from the backlog to the device.
+    pub fn drained(&self) -> u64 {
+        self.drained.load(Relaxed)
+    }
+
     /// The number of full rounds that the backlog takes.
     pub fn backlog_rounds(&self) -> u64 {
         self.backlog() / self.window.load(Relaxed)

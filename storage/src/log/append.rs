@@ -199,6 +199,9 @@ impl LogWriter {
         if let Some(aborted) = self.producers.apply(header, batch.marker) {
             self.active.segment.add_aborted(aborted);
         }
+        if batch.marker.is_some() {
+            self.durable.add_marker(header.base_offset);
+        }
         self.log_end_offset = header.next_offset();
     }
 

@@ -24,6 +24,7 @@ use crate::segment::directory::{Directory, if_exists};
 use crate::segment::names::{LOG, OFFSET_INDEX, SNAPSHOT, TIME_INDEX, TXN_INDEX, file_name};
 use crate::time::Now;
 
+use super::durable::DurableEnd;
 use super::error::LogError;
 use super::offset_mark::OffsetMark;
 use super::reader::LogReader;
@@ -280,6 +281,7 @@ impl LogWriter {
             self.expiry_file.store(&shared.dir, expiry);
         }
         self.synced_end_offset = self.log_end_offset;
+        self.durable = DurableEnd::after_recovery(self.log_end_offset, self.end_position());
         syncs.moved_in = self.pending.reset();
         syncs.epochs.replaced_by(copy.epochs.as_deref().unwrap_or_default());
         shared.list_crc.store(0, Ordering::SeqCst);

@@ -255,6 +255,7 @@ impl LogWriter {
         if !disk.has_dir(&path) && disk.has_dir(parent(&path)) {
             create_dir_durably(disk, &path)?;
             write_topic_id(disk, &path, topic)?;
+            self.durable.key = None;
             self.segments.iter().for_each(|segment| segment.suspect());
             self.shared.between_syncs().epochs.replaced_by(&[]);
             self.store_epochs(self.log_end_offset)?;

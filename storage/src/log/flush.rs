@@ -7,10 +7,13 @@
 //! ```
 
 use super::Offset;
+use super::durable::{LogCommit, is_own_key, key_file, new_key};
 use super::error::LogError;
 use super::unsynced::{Synced, Unsynced};
 use super::writer::LogWriter;
-use crate::disk::{File, Open};
+use crate::disk::{File, FileSlice, Open};
+use crate::journal::{JournalEntry, JournalKey};
+use crate::segment::directory::if_exists;
 use crate::segment::names::{SNAPSHOT, file_name};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
@@ -40,7 +43,73 @@ impl LogWriter {
         }
         self.save_resume_point_if_due();
         let active = self.active.unsynced_file();
-        Ok(Some(self.pending.start_sync(&self.shared, active, &self.epochs, self.log_end_offset)))
+        let end = self.end_position();
+        Ok(Some(self.pending.start_sync(&self.shared, active, &self.epochs, end)))
+    }
+
+    /// The bytes that are not durable. `None` if only a sync in place can make them so, as after a roll: the replay
+    /// creates no file.
+    pub fn begin_commit(&self) -> Option<LogCommit> {
+        if !self.pending.is_empty() || self.has_failed() {
+            return None;
+        }
+        let end = self.end_position();
+        let at = self.durable.len_in(end.segment).filter(|at| *at < end.len)?;
+        let bytes = FileSlice { file: self.active.unsynced_file()?, at, len: (end.len - at) as usize };
+        Some(LogCommit { entry: JournalEntry { key: self.durable.key?, segment: end.segment, bytes }, end })
+    }
+
+    /// The entry of `commit` is durable in the journal.
+    pub fn end_commit(&mut self, commit: &LogCommit) {
+        if self.durable.key == Some(commit.entry.key) {
+            self.durable.advance(commit.end);
+        }
+    }
+
+    /// Lets the log use the journal after its next sync in place. If that fails, it goes on without.
+    pub fn join_journal(&mut self) {
+        if self.durable.key.is_some() || self.has_failed() {
+            return;
+        }
+        let dir = &self.shared.dir;
+        // Not through the cache of open files, because it is never read.
+        if let Ok(key) = new_key(dir)
+            && dir.disk().open(&dir.join(&key_file(key)), Open::Create).is_ok()
+        {
+            self.durable.key = Some(key);
+            self.pending.names_changed();
+        }
+    }
+
+    /// Keeps the key that recovery has found, unless its entries could overwrite other bytes. The journal has entries
+    /// if the log was open before in this process.
+    pub(super) fn adopt_journal_key(&mut self, found: &[JournalKey]) -> Result<(), LogError> {
+        for key in found {
+            self.durable.key = Some(*key);
+            if self.was_cut || found.len() > 1 || !is_own_key(&self.shared.dir, *key)? {
+                self.leave_journal()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the journal may have entries of this log.
+    pub fn uses_journal(&self) -> bool {
+        self.durable.key.is_some()
+    }
+
+    /// Syncs the bytes that the journal has, and voids its entries, also one that is being written.
+    pub(super) fn leave_journal(&mut self) -> Result<(), LogError> {
+        self.check_alive()?;
+        let Some(key) = self.durable.key else { return Ok(()) };
+        for file in self.pending.files().chain(self.active.unsynced_file()) {
+            self.sync_now(&*file)?;
+        }
+        self.durable.key = None;
+        let dir = &self.shared.dir;
+        let removed = if_exists(dir.remove_file(&key_file(key))).and_then(|_| if_exists(dir.sync()));
+        removed.inspect_err(|_| self.shared.fail())?;
+        Ok(())
     }
 
     fn is_synced(&self) -> bool {
@@ -133,9 +202,12 @@ impl LogWriter {
 
     /// Advances the recovery point and publishes it.
     pub fn synced(&mut self, synced: Synced) {
-        if self.pending.complete(synced.round) && synced.up_to > self.synced_end_offset {
-            self.synced_end_offset = synced.up_to;
-            self.publish();
+        if self.pending.complete(synced.round) {
+            self.durable.advance(synced.up_to);
+            if synced.up_to.offset > self.synced_end_offset {
+                self.synced_end_offset = synced.up_to.offset;
+                self.publish();
+            }
         }
         if self.synced_end_offset == self.log_end_offset {
             self.active.release_file();

@@ -145,7 +145,7 @@ impl LogWriter {
         }
         let removed: Vec<Arc<Segment>> = self.segments[..count].to_vec();
         let start = self.segments[count].base_offset();
-        self.change_files(|log| log.remove_front(count, start, now, &snapshots))?;
+        self.change_files_beside_journal(|log| log.remove_front(count, start, now, &snapshots))?;
         let bytes = removed.iter().map(|s| s.len()).sum();
         Ok(Retained { segments: count, bytes, log_start_offset: self.log_start_offset, awaits_sync })
     }

@@ -192,6 +192,7 @@ impl LogWriter {
         self.active = Active::new(fresh, 0, now.wall);
         self.log_end_offset = offset;
         self.synced_end_offset = self.synced_end_offset.min(offset);
+        self.durable.truncate(offset);
         self.compacted_end = self.compacted_end.min(offset);
         self.purged_end = self.purged_end.min(Some(offset));
         self.pending.invalidate_running();

@@ -8,6 +8,7 @@ use crate::epochs::EpochCache;
 use crate::files::HeldDescriptor;
 
 use super::Offset;
+use super::durable::EndPosition;
 use super::error::LogError;
 use super::shared::{Shared, SyncState};
 
@@ -59,26 +60,29 @@ impl Pending {
         self.round
     }
 
+    pub(crate) fn files(&self) -> impl Iterator<Item = Arc<dyn File>> {
+        self.files.iter().map(|(_, file, _)| file.clone())
+    }
+
     /// Whether there are neither files nor names to sync.
     pub fn is_empty(&self) -> bool {
         self.files.is_empty() && !self.has_names()
     }
 
     /// Starts a sync of all changes. `active` is the file of the active segment, if it has unsynced bytes, and `up_to`
-    /// is the log end offset.
+    /// is the log end.
     pub(crate) fn start_sync(
         &mut self,
         shared: &Arc<Shared>,
         active: Option<Arc<dyn File>>,
         epochs: &Arc<EpochCache>,
-        up_to: Offset,
+        up_to: EndPosition,
     ) -> Unsynced {
         let round = self.round;
         self.round += 1;
-        let sealed = self.files.iter().map(|(_, file, _)| file.clone());
         Unsynced {
             shared: shared.clone(),
-            files: sealed.chain(active).collect(),
+            files: self.files().chain(active).collect(),
             names: self.has_names(),
             epochs: epochs.clone(),
             up_to,
@@ -102,7 +106,7 @@ pub struct Unsynced {
     files: Vec<Arc<dyn File>>,
     names: bool,
     epochs: Arc<EpochCache>,
-    up_to: Offset,
+    up_to: EndPosition,
     round: u64,
 }
 
@@ -110,14 +114,14 @@ pub struct Unsynced {
 #[derive(Debug)]
 #[must_use = "pass it to `LogWriter::synced`"]
 pub struct Synced {
-    pub(super) up_to: Offset,
+    pub(super) up_to: EndPosition,
     pub(super) round: u64,
 }
 
 impl Unsynced {
     /// The log end offset when it was created.
     pub fn up_to(&self) -> Offset {
-        self.up_to
+        self.up_to.offset
     }
 
     /// Blocks until everything is durable. After an error the log has failed: nothing is retried, and the directory
@@ -138,6 +142,6 @@ impl Unsynced {
             self.shared.dir.sync()?;
             self.shared.store_list_in_sync()?;
         }
-        state.epochs.store(&self.shared.dir, self.round, self.epochs.entries_below(self.up_to))
+        state.epochs.store(&self.shared.dir, self.round, self.epochs.entries_below(self.up_to.offset))
     }
 }

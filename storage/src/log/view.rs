@@ -17,7 +17,7 @@ pub struct LogView {
     pub log_start_offset: Offset,
     /// The offset of the next record.
     pub log_end_offset: Offset,
-    /// The recovery point: everything below it survives a power failure.
+    /// The recovery point: everything below it is synced in place.
     pub synced_end_offset: Offset,
     /// The start of the first transaction that is open, or whose marker is not yet below the high watermark.
     pub first_unstable_offset: Option<Offset>,

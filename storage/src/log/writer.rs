@@ -10,6 +10,7 @@ use crate::segment::directory::Directory;
 use crate::segment::health::AbortedIndex;
 
 use super::active::Active;
+use super::durable::{DurableEnd, EndPosition};
 use super::error::LogError;
 use super::expiry_file::ExpiryFile;
 use super::reader::LogReader;
@@ -30,8 +31,9 @@ pub struct LogWriter {
     pub(super) active: Active,
     pub(super) log_start_offset: Offset,
     pub(super) log_end_offset: Offset,
-    /// The recovery point: everything below it is durable.
+    /// The recovery point: everything below it is synced in place.
     pub(super) synced_end_offset: Offset,
+    pub(super) durable: DurableEnd,
     pub(super) epochs: Arc<EpochCache>,
     pub(super) producers: Producers,
     pub(super) expiry_file: ExpiryFile,
@@ -47,6 +49,8 @@ pub struct LogWriter {
     pub(super) cleaner_end: Option<Offset>,
     /// The offset at which recovery last truncated intact batches.
     pub(super) intact_cut: Option<Offset>,
+    /// The last recovery has truncated the log.
+    pub(super) was_cut: bool,
     /// The steps of compaction that have not raised `compacted_end`.
     pub(super) steps_within_clean: i64,
     /// A round has passed the clean part of the log since it was opened.
@@ -69,7 +73,13 @@ impl LogWriter {
         pending: Pending,
         snapshot_at: Option<Offset>,
     ) -> LogWriter {
+        let end = EndPosition {
+            offset: view.log_end_offset,
+            segment: active.segment.base_offset(),
+            len: active.len(),
+        };
         LogWriter {
+            durable: DurableEnd::after_recovery(view.synced_end_offset, end),
             config,
             segments: view.segments.clone(),
             active,
@@ -86,6 +96,7 @@ impl LogWriter {
             purged_end: None,
             cleaner_end: None,
             intact_cut: None,
+            was_cut: false,
             steps_within_clean: 0,
             has_compacted: false,
             has_staged_compaction: false,
@@ -138,9 +149,24 @@ impl LogWriter {
         self.log_end_offset
     }
 
-    /// The recovery point: everything below it is durable.
+    /// The recovery point: everything below it is synced in place.
     pub fn synced_end_offset(&self) -> Offset {
         self.synced_end_offset
+    }
+
+    /// Everything below survives a power failure.
+    pub fn durable_end_offset(&self) -> Offset {
+        self.durable.offset()
+    }
+
+    /// No transaction marker below this offset awaits its sync.
+    pub fn end_of_durable_markers(&self) -> Offset {
+        self.durable.first_awaited_marker().unwrap_or(self.log_end_offset)
+    }
+
+    pub(super) fn end_position(&self) -> EndPosition {
+        let segment = self.active.segment.base_offset();
+        EndPosition { offset: self.log_end_offset, segment, len: self.active.len() }
     }
 
     /// The state of each producer.
@@ -213,6 +239,15 @@ impl LogWriter {
     /// Runs `change`, which removes or truncates files of older views, and publishes the result. If it fails halfway,
     /// the state of the files is unknown and the log has failed.
     pub(super) fn change_files(
+        &mut self,
+        change: impl FnOnce(&mut LogWriter) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        self.leave_journal()?;
+        self.change_files_beside_journal(change)
+    }
+
+    /// Like [`Self::change_files`], if no segment with entries in the journal gets other bytes.
+    pub(super) fn change_files_beside_journal(
         &mut self,
         change: impl FnOnce(&mut LogWriter) -> Result<(), LogError>,
     ) -> Result<(), LogError> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use storage::checkpoint::{MetaProperties, OffsetFile, Offsets};
-use storage::dirs::{DirHandle, DirKind, DirsError, LogDirs, OnFailure, formatted_users};
+use storage::dirs::{DirHandle, DirKind, DirsError, LogDirs, OnFailure, formatted_users, is_journal_current};
 use storage::disk::fault::{Errno, Fault, FaultDisk, Op, When};
 use storage::disk::{Disk, DiskErrorKind, Open};
 use uuid::Uuid;
@@ -145,39 +145,46 @@ fn the_clean_shutdown_marker_is_returned_once() {
 }
 
 #[test]
-fn the_boot_file_returns_the_last_broker_epoch_of_the_same_boot() {
+fn the_boot_file_returns_the_last_broker_epoch_on_the_same_mount() {
     let disk = FaultDisk::new(1);
     let dir = open(&disk, &["/a"], 1).unwrap().all()[0].clone();
-    assert_eq!(dir.epoch_in_boot("boot-1").unwrap(), None);
-    assert_eq!(dir.epoch_in_boot("boot-1").unwrap(), None, "reading must not write the boot file");
-    dir.record_boot("boot-1", 7).unwrap();
-    assert_eq!(dir.epoch_in_boot("boot-1").unwrap(), Some(7));
-    assert_eq!(dir.epoch_in_boot("boot-2").unwrap(), None);
-    dir.record_boot("boot-1", 8).unwrap();
-    assert_eq!(dir.epoch_in_boot("boot-1").unwrap(), Some(8));
+    assert_eq!(dir.epoch_on_mount("mount-1").unwrap(), None);
+    assert!(!dir.has_boot_record() && !is_journal_current(&disk, dir.path()).unwrap());
+    dir.record_boot("mount-1", 7).unwrap();
+    assert!(dir.has_boot_record() && is_journal_current(&disk, dir.path()).unwrap());
+    assert_eq!(dir.epoch_on_mount("mount-1").unwrap(), None, "the logs are not recovered yet");
+    dir.mark_recovered();
+    assert_eq!(dir.epoch_on_mount("mount-1").unwrap(), Some(7));
+    assert_eq!(dir.epoch_on_mount("mount-2").unwrap(), None);
+    dir.record_boot("mount-1", 8).unwrap();
+    assert_eq!(dir.epoch_on_mount("mount-1").unwrap(), Some(8));
     disk.set_capacity(disk.used());
-    assert!(dir.record_boot("boot-1", 9).is_err());
-    assert_eq!(dir.epoch_in_boot("boot-1").unwrap(), None, "the next start must not trust an older epoch");
+    assert!(dir.record_boot("mount-1", 9).is_err() && !dir.has_boot_record());
+    assert_eq!(dir.epoch_on_mount("mount-1").unwrap(), None, "the next start must not trust an older epoch");
     disk.heal();
-    dir.record_boot("boot-1", 9).unwrap();
+    dir.record_boot("mount-1", 9).unwrap();
     dir.fail(&io::Error::other("broken"));
-    assert!(dir.record_boot("boot-1", 9).is_err());
+    assert!(dir.record_boot("mount-1", 10).is_err());
     drop(dir);
     let dir = open(&disk, &["/a"], 1).unwrap().all()[0].clone();
-    assert_eq!(
-        dir.epoch_in_boot("boot-1").unwrap(),
-        None,
-        "a directory that failed in this boot is not trusted"
-    );
+    assert_eq!(dir.epoch_on_mount("mount-1").unwrap(), None, "a directory that has failed is not trusted");
+    assert_eq!(dir.last_use().unwrap(), Some(("mount-1".into(), 9)));
+    assert!(is_journal_current(&disk, dir.path()).unwrap(), "its journal is replayed");
     dir.record_boot("", 9).unwrap();
-    assert_eq!(dir.epoch_in_boot("").unwrap(), None, "an empty boot id never matches");
-    // Older releases stored only the boot id.
-    disk.remove(Path::new("/a/boot.id")).unwrap();
-    disk.open(Path::new("/a/boot.id"), Open::Create)
-        .unwrap()
-        .write_at(&[IoSlice::new(b"boot-1")], 0)
-        .unwrap();
-    assert_eq!(dir.epoch_in_boot("boot-1").unwrap(), None);
+    dir.mark_recovered();
+    assert_eq!(dir.epoch_on_mount("").unwrap(), None, "an unknown mount never matches");
+}
+
+#[test]
+fn the_boot_file_of_an_earlier_release_matches_no_mount_and_no_journal() {
+    let disk = FaultDisk::new(1);
+    let dir = open(&disk, &["/a"], 1).unwrap().all()[0].clone();
+    dir.record_boot("boot-1", 7).unwrap();
+    dir.mark_recovered();
+    disk.damage(Path::new("/a/boot.id"), |text| drop(text.drain(.."mount:".len())));
+    assert_eq!(dir.epoch_on_mount("boot-1").unwrap(), None);
+    assert_eq!(dir.last_use().unwrap(), None);
+    assert!(!is_journal_current(&disk, dir.path()).unwrap() && !dir.is_copy().unwrap());
 }
 
 #[test]

@@ -9,6 +9,7 @@ mod dump_log;
 mod files;
 mod golden;
 mod indexes;
+mod journal;
 mod log;
 mod log_crash;
 mod log_dirs;

@@ -1,11 +1,13 @@
 //! The reserved space of a directory on a disk without a free byte.
 
-use std::io::{ErrorKind, IoSlice};
-use std::path::Path;
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, IoSlice};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 
 use storage::disk::fault::FaultDisk;
-use storage::disk::{Disk, Open, ReservingDisk, replace_file};
+use storage::disk::{Disk, File, Open, ReservingDisk, Volume, replace_file};
+use storage::forward_calls;
 
 const MIB: u64 = 1 << 20;
 
@@ -20,7 +22,7 @@ fn full_disk() -> (FaultDisk, ReservingDisk) {
     (disk, reserving)
 }
 
-fn write(disk: &dyn Disk, name: &str, bytes: usize) -> std::io::Result<()> {
+fn write(disk: &dyn Disk, name: &str, bytes: usize) -> io::Result<()> {
     let file = disk.open(&Path::new("/data").join(name), Open::Create)?;
     file.write_at(&[IoSlice::new(&vec![7; bytes])], 0)
 }
@@ -103,4 +105,84 @@ fn other_directories_have_no_reserve() {
     disk.create_dir(Path::new("/other")).unwrap();
     assert!(replace_file(&reserving, Path::new("/other/file"), b"x").is_err());
     assert!(!reserving.space(Path::new("/other")).is_full());
+}
+
+/// Holds space behind the ends of files, as XFS does.
+#[derive(Debug)]
+struct PreallocatingDisk {
+    disk: FaultDisk,
+    is_xfs: bool,
+    held: Mutex<BTreeMap<PathBuf, u64>>,
+    measured_files: Mutex<usize>,
+}
+
+#[deny(clippy::missing_trait_methods)]
+impl Disk for PreallocatingDisk {
+    forward_calls!(|disk| disk.disk => list, has_dir, create_dir, make_private, rename, link, remove, sync_dir,
+        sync_all_after, modified, identity, lock, space);
+
+    fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
+        self.disk.open(path, how)
+    }
+
+    fn volume(&self, dir: &Path) -> io::Result<Volume> {
+        let Volume { total, free } = self.disk.volume(dir)?;
+        Ok(Volume { total, free: free - self.held.lock().unwrap().values().sum::<u64>() })
+    }
+
+    fn preallocated(&self, path: &Path) -> io::Result<Option<u64>> {
+        *self.measured_files.lock().unwrap() += 1;
+        self.disk.identity(path)?;
+        Ok(self.is_xfs.then(|| self.held.lock().unwrap().get(path).copied().unwrap_or(0)))
+    }
+}
+
+fn preallocating_disk(is_xfs: bool) -> (Arc<PreallocatingDisk>, ReservingDisk) {
+    let disk = FaultDisk::new(4);
+    disk.create_dir(Path::new("/data")).unwrap();
+    disk.set_capacity(10 * MIB);
+    let disk = Arc::new(PreallocatingDisk { disk, is_xfs, held: Mutex::default(), measured_files: 0.into() });
+    let reserving = ReservingDisk::new(disk.clone(), ["/data".into()]);
+    reserving.measure(Some(MIB));
+    (disk, reserving)
+}
+
+/// The free bytes, and the number of files that were measured for them.
+fn measure(disk: &PreallocatingDisk, reserving: &ReservingDisk) -> (u64, usize) {
+    *disk.measured_files.lock().unwrap() = 0;
+    reserving.measure(Some(MIB));
+    let free = reserving.space(Path::new("/data")).measured().unwrap().volume.free;
+    (free, *disk.measured_files.lock().unwrap())
+}
+
+#[test]
+fn preallocated_space_counts_as_free_and_only_growing_files_are_measured() {
+    let (disk, reserving) = preallocating_disk(true);
+    let path = Path::new("/data/segment");
+    let hold = |bytes| disk.held.lock().unwrap().insert(path.to_owned(), bytes);
+    let file = reserving.open(path, Open::Create).unwrap();
+    assert_eq!(measure(&disk, &reserving), (10 * MIB, 1));
+    assert_eq!(measure(&disk, &reserving), (10 * MIB, 0));
+    file.write_at(&[IoSlice::new(&vec![7; MIB as usize])], 0).unwrap();
+    hold(9 * MIB);
+    assert_eq!(measure(&disk, &reserving), (9 * MIB, 1));
+    assert_eq!(measure(&disk, &reserving), (9 * MIB, 1));
+    assert!(!reserving.space(path).is_low());
+    hold(0);
+    assert_eq!(measure(&disk, &reserving), (9 * MIB, 1), "the file system has taken the space back");
+    assert_eq!(measure(&disk, &reserving), (9 * MIB, 0));
+    hold(MIB);
+    reserving.open(path, Open::Read).unwrap();
+    assert_eq!(measure(&disk, &reserving), (9 * MIB, 1), "an earlier process has written the file");
+    hold(0);
+    reserving.remove(path).unwrap();
+    assert_eq!(measure(&disk, &reserving), (10 * MIB, 1));
+    assert_eq!(measure(&disk, &reserving), (10 * MIB, 0));
+}
+
+#[test]
+fn files_of_other_file_systems_are_not_measured() {
+    let (disk, reserving) = preallocating_disk(false);
+    write(&reserving, "segment", MIB as usize).unwrap();
+    assert_eq!(measure(&disk, &reserving), (9 * MIB, 0));
 }

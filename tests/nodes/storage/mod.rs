@@ -12,6 +12,7 @@ mod import;
 mod locked_dirs;
 mod log_dir_moves;
 mod odd_kernels;
+mod power_failure;
 mod process;
 mod restored_topics;
 mod start_stop;

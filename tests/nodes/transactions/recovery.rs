@@ -3,10 +3,8 @@
 use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::drave;
 use crate::support::broker::Broker;
-use crate::support::cluster::Cluster;
-use crate::support::process::{coordinated, wait_until};
-use crate::support::wire::{Wire, text};
-use kafka_protocol::messages::FindCoordinatorRequest;
+use crate::support::process::wait_until;
+use crate::support::wire::Wire;
 use std::collections::BTreeSet;
 use std::fs;
 use storage::batch::{Outcome, batches};
@@ -15,83 +13,22 @@ use storage::log::marker_of;
 const SMALL: [(&str, &str); 2] =
     [("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];
 
-fn log_flushes(address: &str) -> u64 {
-    let metrics = Wire::connect(address).metrics().to_lowercase();
-    let count = metrics
-        .lines()
-        .find(|line| !line.starts_with('#') && line.contains("logflush") && line.contains("_count"));
-    count.map_or(0, |line| line.rsplit(' ').next().unwrap().parse().unwrap())
-}
-
-fn coordinator(address: &str, key_type: i8) -> Wire {
-    let find = FindCoordinatorRequest::default().with_key_type(key_type).with_key(text("bank"));
-    let found = coordinated(|| Wire::connect(address).call(3, &find), |found| found.error_code);
-    Wire::connect(&format!("{}:{}", found.host, found.port))
-}
-
 #[test]
-fn all_replicas_sync_each_step_only_if_a_topic_has_flush_messages_1() {
-    let mut cluster = Cluster::steady(3, &SMALL);
-    let nodes = [1, 2, 3].map(|id| cluster.node(id).address());
-    drave(&nodes[0], "topic create ledger -p 1 --config flush.messages=1").ok();
-    drave(&nodes[0], "topic create plain -p 1").ok();
-    let (mut groups, mut transactions) = (coordinator(&nodes[0], 0), coordinator(&nodes[0], 1));
-    cluster.until_whole();
-    let flushes = || nodes.each_ref().map(|node| log_flushes(node));
-    let fewest_since =
-        |before: [u64; 3]| flushes().iter().zip(before).map(|(now, then)| now - then).min().unwrap();
-    let mut bank = Producer::start(&mut transactions, "bank");
-    let mut offsets = Producer::restore(&mut groups, "bank", bank.producer);
-    // Logs are also flushed periodically.
-    wait_until("a transaction causes no fsync", || {
-        let before = flushes();
-        [bank.add(3, "plain"), offsets.commit_offset(5, "plain"), bank.end(3, true), bank.end(3, true)]
-            == [0; 4]
-            && flushes() == before
-    });
-
-    let before = flushes();
-    assert_eq!(coordinated(|| bank.add(3, "ledger"), |code| *code), 0);
-    assert!(fewest_since(before) >= 1, "the registration");
-    assert_eq!(coordinated(|| offsets.commit_offset(5, "plain"), |code| *code), 0);
-    let before = flushes();
-    assert_eq!(bank.end_loaded(3, true), 0);
-    assert!(fewest_since(before) >= 2, "the offsets and the decision");
-    assert_eq!(bank.end_loaded(3, true), 0, "a retry waits for the markers");
-    assert!(fewest_since(before) >= 3, "the marker of the offsets");
-}
-
-#[test]
-fn a_transaction_cannot_commit_if_a_machine_crash_may_have_lost_part_of_it() {
-    const UNKNOWN_PRODUCER_ID: i16 = 59;
-    const TRANSACTION_ABORTABLE: i16 = 120;
+fn an_open_transaction_can_commit_after_a_machine_crash() {
     let mut broker = Broker::start(&SMALL);
-    drave(&broker.address(), "topic create ledger -p 1 --config flush.messages=1").ok();
-    drave(&broker.address(), "topic create plain -p 1").ok();
-    for (topics, machine_crashes, version, expected) in [
-        (&["ledger", "plain"][..], true, 3, UNKNOWN_PRODUCER_ID),
-        (&["ledger", "plain"], true, 5, TRANSACTION_ABORTABLE),
-        (&["ledger", "plain"], false, 5, 0),
-        (&["ledger"], true, 5, 0),
-    ] {
-        let write = |bank: &mut Producer| {
-            for topic in topics {
-                wait_until(topic, || bank.produce(12, topic, 0) == 0);
-            }
-        };
-        let mut wire = Wire::connect(&broker.address());
-        let mut bank = Producer::start(&mut wire, "bank");
-        write(&mut bank);
-        assert_eq!(bank.end_loaded(5, true), 0, "it began after the last crash");
-        write(&mut bank);
-        let producer = bank.producer;
-        broker.kill9();
-        if machine_crashes {
-            fs::remove_file(broker.data().join("boot.id")).unwrap();
-        }
-        broker.restart();
-        let mut wire = Wire::connect(&broker.address());
-        assert_eq!(Producer::restore(&mut wire, "bank", producer).end_loaded(version, true), expected);
+    let mut wire = Wire::connect(&broker.address());
+    let topics = ["ledger", "audit"];
+    topics.iter().for_each(|topic| _ = wire.create_topic(topic, 1));
+    let mut bank = Producer::start(&mut wire, "bank");
+    topics.iter().for_each(|topic| wait_until(topic, || bank.produce(12, topic, 0) == 0));
+    let producer = bank.producer;
+    broker.kill9();
+    fs::remove_file(broker.data().join("boot.id")).unwrap();
+    broker.restart();
+    let mut wire = Wire::connect(&broker.address());
+    assert_eq!(Producer::restore(&mut wire, "bank", producer).end_loaded(5, true), 0);
+    for topic in topics {
+        wait_until(topic, || markers(&broker, topic) == [None, Some(Outcome::Commit)]);
     }
 }
 

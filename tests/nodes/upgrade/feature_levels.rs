@@ -1,6 +1,7 @@
 //! Feature levels: they rise only once every node supports them, and then keep the previous release out.
 
 use crate::fixtures::releases::previous_release;
+use crate::fixtures::user::User;
 use crate::support::broker::this_build;
 use crate::support::cluster::{BROKER, CONTROLLER, Cluster};
 use crate::support::process::poll;
@@ -51,8 +52,11 @@ fn upgrade(finalise: impl FnOnce(&mut Cluster, &str)) {
     let expected =
         format!("kafka-features.sh --bootstrap-server {address} upgrade --feature drave.version=11");
     assert_eq!(command, expected);
+    let (user, create) = (User::of(&address), "topic create clicks --config drave.write.caching=true");
+    user.refused(create, "drave.version");
     finalise(&mut cluster, &command);
     assert_eq!(level(&mut cluster, BROKER_ID, "drave.version"), 11);
+    user.await_success(create);
 
     for node in [OLD, BROKER_ID] {
         stop(&mut cluster, node, &released);

@@ -82,6 +82,26 @@ fn dedicated_controllers_are_upgraded_before_or_after_their_brokers() {
     }
 }
 
+/// Each release opens what the other has left: this one a journal, which the previous one ignores.
+#[test]
+#[ignore = "slow, needs Python clients, previous release"]
+fn killed_nodes_are_upgraded_and_rolled_back_under_load() {
+    let released = previous_release();
+    let mut cluster = Cluster::running(&released, &[BOTH; 3], &[NO_NEW_TOPICS]);
+    let clients = Survivors::of_script("survive.py", vec!["confluent-kafka"], &cluster.bootstrap(), &[]);
+    for (step, program) in steps(&released) {
+        for id in NODES {
+            clients.endure(step, || {
+                cluster.node(id).kill9();
+                cluster.node(id).install(program);
+                cluster.node(id).restart();
+                cluster.until_whole();
+            });
+        }
+    }
+    clients.end();
+}
+
 /// The clients log in as a user with few rights. The groups of two of them use the consumer protocol. After each
 /// step, all nodes know the users and ACLs that were added by nodes of either release.
 #[test]

@@ -95,7 +95,7 @@ fn stall_syncs(world: &mut World, _: &Placement) {
 fn check_nothing_passes_follower(world: &mut World) {
     world.run_until(DELAY, |_| false);
     let leader = offsets(world, LEADER);
-    let synced = offsets(world, FOLLOWER).acknowledged_end;
+    let synced = offsets(world, FOLLOWER).promised_end;
     assert!(leader.log_end > synced, "no record waits for the follower");
     assert!(leader.high_watermark <= synced, "the follower has records only below {synced}: {leader:?}");
 }

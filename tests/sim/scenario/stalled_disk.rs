@@ -1,62 +1,96 @@
-//! The log directories of one machine after the other stall, but not their metadata: no leadership may move.
+//! Disks are slow or hang. Only a disk that hangs alone costs its broker the partitions that clients write to.
 //!
 //! Heartbeats and elections must not wait for the data disk.
 
 use super::{Cluster, Outcome, partitions, wait_until_healthy};
 use crate::disk::Speed;
-use crate::setup::Setup;
+use crate::setup::{REPLICAS, Setup};
 use crate::world::World;
 use common::types::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
-use storage::disk::fault::Rng;
 
 /// Time for clients to find the leaders and to read the existing records, ms.
 const CLIENTS_RECONNECTED: u64 = 500;
 /// Time for the requests in flight to arrive, ms.
 const IN_FLIGHT: u64 = 100;
+/// Longer than a broker's session, and too short to count as a hang, ms.
+const HICCUP: u64 = 1_200;
+/// The longest time for which one hanging disk may stall producers, ms.
+const MAX_STALL: u64 = 3_000;
+/// The time for which all disks are slow, ms.
+const SLOW_TIME: u64 = 8_000;
 
 pub fn run(seed: u64) -> Outcome {
-    let mut cluster = Cluster::start(seed, setup, |_| vec![]);
+    let mut cluster = Cluster::start(seed, |_| Setup::plain(REPLICAS, true), |_| vec![]);
     let world = &mut cluster.world;
-    let session = world.setup.node(1).config.heartbeats.session_timeout_ms as u64;
-    let mut stalled_partitions = 0;
-    for stall in [session - 1, 3 * session] {
-        for at in 0..world.places.len() {
-            stalled_partitions += stall_data(world, at, stall);
-        }
-    }
+    let stalled_partitions: usize = (0..REPLICAS).map(|at| hiccup(world, at)).sum();
     assert!(stalled_partitions > 0, "no stalled broker led a partition that clients write to");
+    for speed in [Speed::Slow(400), Speed::Stalled] {
+        slow_down_all(world, speed);
+    }
+    for at in 0..REPLICAS {
+        let has_one_disk = world.rng.one_in(2);
+        hang(world, at, has_one_disk);
+    }
     cluster.finish(|_| {})
 }
 
-/// Acknowledgements must wait for the disk; writes to the page cache would not notice the stall.
-fn setup(_: &mut Rng) -> Setup {
-    Setup::plain(3, true)
-}
-
 /// Returns the number of partitions that could not be written to during the stall.
-fn stall_data(world: &mut World, at: usize, ms: u64) -> usize {
-    wait_until_healthy(world);
-    world.run_until(CLIENTS_RECONNECTED, |_| false);
+fn hiccup(world: &mut World, at: usize) -> usize {
+    settle(world);
     let id = world.places[at].hardware.id;
-    // Partitions created during the stall have no earlier leader to compare.
-    let before = leaders(world);
-    world.note(&format!("the data disk of {id} stalls for {ms} ms"));
-    let end = world.now() + ms;
+    world.note(&format!("the data disk of {id} stalls"));
     world.places[at].hardware.data.set(Speed::Stalled);
-    world.run_until(IN_FLIGHT, |_| false);
+    keep_leaders(world, IN_FLIGHT);
     let waiting = led_by(world, BrokerId(id.into()));
     let ends = known_ends(world, &waiting);
-    while world.now() < end {
-        world.tick();
-        let (now, mut led) = leaders(world);
-        led.retain(|partition, _| before.1.contains_key(partition));
-        assert_eq!((now, led), before, "leadership moved while the data disk of {id} stalled");
-    }
+    keep_leaders(world, HICCUP - IN_FLIGHT);
     let now = known_ends(world, &waiting);
     assert_eq!(now, ends, "{id} acknowledged records while its data disk stalled: {waiting:?}");
     world.places[at].hardware.data.set(Speed::Fast);
     waiting.len()
+}
+
+fn slow_down_all(world: &mut World, speed: Speed) {
+    settle(world);
+    world.note(&format!("all data disks are {speed:?}"));
+    world.places.iter().for_each(|place| place.hardware.data.set(speed));
+    keep_leaders(world, SLOW_TIME);
+    world.places.iter().for_each(|place| place.hardware.data.set(Speed::Fast));
+    keep_leaders(world, CLIENTS_RECONNECTED);
+}
+
+/// With one disk, the metadata log hangs too.
+fn hang(world: &mut World, at: usize, has_one_disk: bool) {
+    settle(world);
+    let hardware = &world.places[at].hardware;
+    let (id, disks) = (hardware.id, [hardware.data.clone(), hardware.metadata.clone()]);
+    let disks = &disks[..if has_one_disk { 2 } else { 1 }];
+    world.note(&format!("{} disks of {id} hang", disks.len()));
+    disks.iter().for_each(|disk| disk.set(Speed::Stalled));
+    world.run_until(IN_FLIGHT, |_| false);
+    let all: Vec<_> = partitions().collect();
+    let before = known_ends(world, &all);
+    let have_resumed =
+        |world: &mut World| known_ends(world, &all).iter().zip(&before).all(|(now, before)| now > before);
+    assert!(world.run_until(MAX_STALL, have_resumed), "producers wait for {id}\n{}", world.state());
+    disks.iter().for_each(|disk| disk.set(Speed::Fast));
+}
+
+fn settle(world: &mut World) {
+    wait_until_healthy(world);
+    world.run_until(CLIENTS_RECONNECTED, |_| false);
+}
+
+fn keep_leaders(world: &mut World, ms: u64) {
+    // Partitions created meanwhile have no earlier leader to compare.
+    let before = leaders(world);
+    for _ in 0..ms {
+        world.tick();
+        let (term, mut led) = leaders(world);
+        led.retain(|partition, _| before.1.contains_key(partition));
+        assert_eq!((term, led), before, "leadership has moved");
+    }
 }
 
 /// The quorum's term and the leader of each partition in the newest image.

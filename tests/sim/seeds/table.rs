@@ -51,6 +51,7 @@ seeds! {
             seed_10, seed_11;
         damaged_files: seed_0, seed_1, seed_2;
         lost_log: seed_0, seed_1, seed_2, seed_3;
+        blackout: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5;
         stalled_disk: seed_0, seed_1;
         found_directory: seed_0, seed_1;
     }

@@ -92,7 +92,7 @@ impl LoadStep {
         };
         seam::run_blocking(change).await?;
         let committed = async {
-            let (end, _) = replica.committed_end(epoch).await?;
+            let end = replica.committed_end(epoch).await?;
             if let LoadAction::End(start) = self.action {
                 settle(&broker.replicas, &replica, epoch, start..end).await?;
             }
@@ -120,7 +120,9 @@ async fn settle(
         replica.check_leader(epoch)?;
         sleep(REPLICATION_POLL_INTERVAL).await;
     }
-    replica.clone().sync_up_to(offsets.end).await
+    // The topic may have write caching.
+    let replica = replica.clone();
+    seam::run_blocking(move || replica.sync()).await
 }
 
 pub(super) struct TopicLoader<'a> {

@@ -333,10 +333,7 @@ fn disk_problem(node: i32, dir: &DescribedLogDir) -> Option<StatusRow> {
         return Some(StatusRow {
             problem: format!("{place} is offline: {error}"),
             consequence: "its partitions are under-replicated".into(),
-            remedy: format!(
-                "repair the disk and restart the node; after a remount, first run `drave node mark remounted {}`",
-                problems::shell_word(&dir.path)
-            ),
+            remedy: "repair the disk and restart the node".into(),
             ..unusable
         });
     }

@@ -179,6 +179,10 @@ impl Disk for IsolatingDisk {
     fn volume(&self, dir: &Path) -> io::Result<Volume> {
         self.call(dir, |disk, dir| disk.volume(dir))
     }
+
+    fn preallocated(&self, path: &Path) -> io::Result<Option<u64>> {
+        self.call(path, |disk, path| disk.preallocated(path))
+    }
 }
 
 impl<T: Send + 'static> Drop for Isolated<T> {

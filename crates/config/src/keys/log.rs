@@ -1,6 +1,6 @@
-//! Broker keys with the prefix `log.` that are the defaults of topic keys.
+//! Broker keys that are the defaults of topic keys.
 
-use crate::key::{Key, double, int, list, long, text};
+use crate::key::{Key, double, flag, int, list, long, text};
 
 const RETENTION: &[&str] = &["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
 const ROLL: &[&str] = &["log.roll.ms", "log.roll.hours"];
@@ -8,6 +8,10 @@ const JITTER: &[&str] = &["log.roll.jitter.ms", "log.roll.jitter.hours"];
 const FLUSH: &[&str] = &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"];
 
 pub(super) const KEYS: &[Key] = &[
+    flag("drave.write.caching").default("false").cluster_wide().doc(
+        "Whether replicas confirm records before they are on disk, as Kafka does. A power failure can then lose \
+         acknowledged records.",
+    ),
     long("log.cleaner.delete.retention.ms")
         .default("86400000")
         .at_least(0)
@@ -32,13 +36,13 @@ pub(super) const KEYS: &[Key] = &[
              both.",
     ),
     long("log.flush.interval.messages").default("9223372036854775807").at_least(1).cluster_wide().doc(
-        "The number of records after which a partition is flushed to disk (fsync); 1 flushes before \
-             every acknowledgement.",
+        "With write caching, any limit makes each append start a flush to disk (fsync). 1 also makes all \
+         acknowledgements wait for it, including those of acks=1.",
     ),
     long("log.flush.interval.ms")
         .cluster_wide()
         .family(FLUSH)
-        .doc("The maximum time before a record is flushed to disk (fsync)."),
+        .doc("With write caching, a limit of up to a minute makes each append start a flush to disk (fsync)."),
     long("log.flush.scheduler.interval.ms")
         .default("9223372036854775807")
         .doc("The flush interval used if log.flush.interval.ms is not set."),

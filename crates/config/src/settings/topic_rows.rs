@@ -78,6 +78,10 @@ topic_settings! {
         /// The target topic for delayed delivery. Each record is copied there at the time specified by its
         /// drave.deliver.at or drave.delay.ms header.
         schedule_target as SCHEDULE_TARGET: Option<String> = text("drave.schedule.target").default(""), Copied;
+        /// Whether replicas confirm records before they are on disk, as Kafka does. A power failure can then lose
+        /// acknowledged records.
+        caches_writes as WRITE_CACHING: bool =
+            flag("drave.write.caching").default("false").since(11).broker("drave.write.caching"), Copied;
         /// Whether share groups can use this topic as a dead-letter topic (DLQ).
         takes_dead_letters as DEAD_LETTER_GROUP_ENABLE: bool =
             flag("errors.deadletterqueue.group.enable").default("false"), Copied;
@@ -86,13 +90,13 @@ topic_settings! {
             .default("60000")
             .at_least(0)
             .broker("log.segment.delete.delay.ms"), Copied;
-        /// The number of records after which a partition is flushed to disk (fsync); 1 flushes before every
-        /// acknowledgement.
+        /// With write caching, any limit makes each append start a flush to disk (fsync). 1 also makes all
+        /// acknowledgements wait for it, including those of acks=1.
         flush_messages as FLUSH_MESSAGES: i64 = long("flush.messages")
             .default("9223372036854775807")
             .at_least(1)
             .broker("log.flush.interval.messages"), Copied;
-        /// The maximum time before a record is flushed to disk (fsync).
+        /// With write caching, a limit of up to a minute makes each append start a flush to disk (fsync).
         flush_ms as FLUSH_MS: i64 = long("flush.ms")
             .default("9223372036854775807")
             .at_least(0)

@@ -5,7 +5,6 @@
 
 use super::command::*;
 use super::config::TransactionConfig;
-use super::continuity::Continuity;
 use super::hold::{CommitHold, MAX_HOLD};
 use super::record::{NamedPartition, TransactionEvent, TransactionRecord, TransactionStatus};
 use super::transition::Transition;
@@ -125,18 +124,10 @@ impl TransactionMachine {
             self.check_connection(&waiting.request).and_then(|()| self.decide(&waiting.request, now.wall));
         let id = &waiting.request.id;
         match decision {
-            Ok(Transition::Changed(mut record, producer)) => {
+            Ok(Transition::Changed(record, producer)) => {
                 let outcome = match waiting.request.action {
                     TransactionAction::Add { .. } => TransactionOutcome::Missing(BTreeSet::new()),
-                    TransactionAction::End { committed, bumps_epoch: false, .. }
-                        if record.continuity.outlasts_end(committed) =>
-                    {
-                        TransactionOutcome::Producer(producer)
-                    }
-                    _ => {
-                        record.continuity = Continuity::begin(&(self.metadata)());
-                        TransactionOutcome::Producer(producer)
-                    }
+                    _ => TransactionOutcome::Producer(producer),
                 };
                 let mut out = StepOutput::reply(waiting.ticket, outcome);
                 self.change(id.clone(), record, &mut out);

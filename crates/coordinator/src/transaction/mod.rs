@@ -9,7 +9,6 @@
 
 pub mod command;
 pub mod config;
-pub mod continuity;
 pub mod coordinator;
 mod hold;
 pub mod machine;

@@ -3,7 +3,6 @@
 //! The key is version 0 with the transactional id. Values have version 0 or 1; version 1, which is written, is
 //! flexible. Values have up to two more tagged fields, which Kafka ignores.
 
-use super::continuity::Continuity;
 use super::topics::TransactionTopics;
 use crate::codec::{SchemaReader, SchemaWrite};
 use crate::machine::CoordinatorRecord;
@@ -20,7 +19,7 @@ const NEXT_PRODUCER_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
 /// Far above the tags of Kafka.
 const TOPICS: u32 = 10_000;
-const CONTINUITY: u32 = 10_001;
+// Stored records may have the tag 10_001, which is ignored.
 
 pub use common::types::NamedPartition;
 
@@ -45,7 +44,6 @@ pub struct TransactionRecord {
     pub partitions: BTreeSet<NamedPartition>,
     /// Empty unless the transaction is open or committing.
     pub topics: TransactionTopics,
-    pub continuity: Continuity,
     pub updated: Wall,
     /// When the transaction got its first partition.
     pub started: Option<Wall>,
@@ -155,9 +153,8 @@ impl TransactionRecord {
         let next = self.next_producer_id.unwrap_or(NO_PRODUCER);
         let ids = [(PREVIOUS_PRODUCER_ID, self.previous_producer_id), (NEXT_PRODUCER_ID, next)];
         let ids = ids.into_iter().filter(|(_, id)| *id != NO_PRODUCER);
-        let own = [(TOPICS, self.topics.encode()), (CONTINUITY, self.continuity.encode())];
-        let own = own.iter().filter_map(|(tag, field)| Some((*tag, field.as_ref()?)));
-        out.varint(ids.clone().count() as u32 + u32::from(self.bumps_epoch) + own.clone().count() as u32);
+        let topics = self.topics.encode();
+        out.varint(ids.clone().count() as u32 + u32::from(self.bumps_epoch) + u32::from(topics.is_some()));
         for (tag, id) in ids {
             out.varint(tag);
             out.varint(size_of::<i64>() as u32);
@@ -168,8 +165,8 @@ impl TransactionRecord {
             out.varint(size_of::<i16>() as u32);
             out.put_i16(2);
         }
-        for (tag, field) in own {
-            out.varint(tag);
+        if let Some(field) = &topics {
+            out.varint(TOPICS);
             out.varint(field.len() as u32);
             out.put_slice(field);
         }
@@ -186,7 +183,6 @@ impl TransactionRecord {
             status: TransactionStatus::from_code(value.i8()?)?,
             partitions: decode_partitions(&mut value)?,
             topics: TransactionTopics::default(),
-            continuity: Continuity::default(),
             updated: Wall::from_unix_ms(value.i64()?),
             started: Some(value.i64()?).filter(|started| *started >= 0).map(Wall::from_unix_ms),
             previous_producer_id: NO_PRODUCER,
@@ -205,7 +201,6 @@ impl TransactionRecord {
                 }
                 CLIENT_VERSION => record.bumps_epoch = bytes.try_get_i16().is_ok_and(|version| version >= 2),
                 TOPICS => record.topics = TransactionTopics::decode(field.clone()).unwrap_or_default(),
-                CONTINUITY => record.continuity = Continuity::decode(bytes).unwrap_or_default(),
                 _ => {}
             }
         })?;

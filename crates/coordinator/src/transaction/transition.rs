@@ -1,6 +1,5 @@
 //! The transitions of a transactional id. Pure: the coordinator writes the returned record.
 
-use super::continuity::Continuity;
 use super::record::{NamedPartition, TransactionRecord, TransactionStatus};
 use super::topics::TransactionTopics;
 use common::types::{ErrorCode, ProducerIdAndEpoch, Wall};
@@ -32,7 +31,6 @@ impl TransactionRecord {
             status: TransactionStatus::Empty,
             partitions: BTreeSet::new(),
             topics: TransactionTopics::default(),
-            continuity: Continuity::default(),
             updated: now,
             started: None,
             previous_producer_id: producer_id,
@@ -115,7 +113,6 @@ impl TransactionRecord {
         let mut record = TransactionRecord {
             status: TransactionStatus::Ongoing,
             started: if is_open { self.started } else { Some(now) },
-            continuity: self.continuity.extended(self.status, image),
             updated: now,
             ..self.clone()
         };

@@ -82,25 +82,54 @@ impl Command for ReportLostTails {
     type Answer = ();
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
-        let ReportLostTails { broker, broker_epoch, .. } = *self;
-        check_epoch(image, broker, broker_epoch)?;
-        // The replicas of an unfenced broker may have caught up since the report was sent.
-        if image.brokers.is_alive(broker) {
-            return Ok((Vec::new(), ()));
-        }
-        let defaults = DefaultIsrPolicy::new(image, inputs.policy);
-        let mut directories = Directories::new(image);
-        let changes = self.partitions.iter().filter_map(|at| {
-            let topic = image.topics.by_id(at.topic)?;
-            let before = topic.partition(at.partition)?;
-            let mut requested = PartitionImage::clone(before);
-            mark_restored(&mut requested, broker, &[before.replica_on(broker)?.directory]);
-            let policy = defaults.for_topic(image, &topic.name);
-            let after = settle_after(before, requested, &policy, &mut directories, Some(broker))?;
-            Some(changed(topic.id, after))
-        });
-        Ok((changes.collect(), ()))
+        distrust(image, inputs, (self.broker, self.broker_epoch), &self.partitions, |partition, directory| {
+            mark_restored(partition, self.broker, &[directory]);
+        })
     }
+}
+
+/// These logs of a starting broker may lack committed records, as after a power failure, although the other logs in
+/// their directories do not.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ReportCrashedLogs {
+    pub broker: BrokerId,
+    pub broker_epoch: BrokerEpoch,
+    pub partitions: Vec<TopicPartition>,
+}
+
+impl Command for ReportCrashedLogs {
+    type Answer = ();
+
+    fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<()> {
+        distrust(image, inputs, (self.broker, self.broker_epoch), &self.partitions, |_, _| ())
+    }
+}
+
+/// Removes the replicas of a starting broker from the ELR. `mark` gets each partition, with the replica's directory.
+fn distrust(
+    image: &MetadataImage,
+    inputs: &Inputs<'_>,
+    (broker, broker_epoch): (BrokerId, BrokerEpoch),
+    partitions: &[TopicPartition],
+    mark: impl Fn(&mut PartitionImage, Uuid),
+) -> Decision<()> {
+    check_epoch(image, broker, broker_epoch)?;
+    // The replicas of an unfenced broker may have caught up since the report was sent.
+    if image.brokers.is_alive(broker) {
+        return Ok((Vec::new(), ()));
+    }
+    let defaults = DefaultIsrPolicy::new(image, inputs.policy);
+    let mut directories = Directories::new(image);
+    let changes = partitions.iter().filter_map(|at| {
+        let topic = image.topics.by_id(at.topic)?;
+        let before = topic.partition(at.partition)?;
+        let mut requested = PartitionImage::clone(before);
+        mark(&mut requested, before.replica_on(broker)?.directory);
+        let policy = defaults.for_topic(image, &topic.name);
+        let after = settle_after(before, requested, &policy, &mut directories, Some(broker))?;
+        Some(changed(topic.id, after))
+    });
+    Ok((changes.collect(), ()))
 }
 
 pub(super) fn skip_producer_ids(draft: &mut Draft) {

@@ -257,6 +257,7 @@ fn check_values(
     match resource.kind {
         ResourceKind::Broker => {
             check_broker(resource, present, values, image, policy).map_err(invalid_value)?;
+            setting_levels::check(image, present, values)?;
             check_balancer(resource, values)?;
             check_min_insync(resource, present, values)?;
             check_defaults(resource, values, image, &policy.config)

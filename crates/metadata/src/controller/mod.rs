@@ -51,7 +51,7 @@ mod update_features;
 pub use acls::{AclFilter, AclPatternFilter, CLUSTER_NAME, CreateAcls, DeleteAcls};
 pub use alter_partition::{AlterPartition, IsrProposal};
 pub use assign_directory::AssignDirectory;
-pub use backup_recovery::{ReportLogEnds, ReportLostTails, ReportedLog};
+pub use backup_recovery::{ReportCrashedLogs, ReportLogEnds, ReportLostTails, ReportedLog};
 pub use balancer::{AdvanceBalancer, SteerBalancer};
 pub use brokers::{
     BeginShutdown, DirectoriesFailed, FenceBroker, FormCluster, PreviousShutdown, RegisterBroker,

@@ -1,4 +1,4 @@
-//! Settings of topics and groups that nodes of the previous release do not know.
+//! Settings that nodes of the previous release do not know.
 
 use super::{ApiError, ItemResult};
 use crate::features;

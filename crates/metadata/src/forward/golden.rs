@@ -299,6 +299,13 @@ fn the_report_of_lost_tails_keeps_its_bytes() {
 }
 
 #[test]
+fn the_report_of_crashed_logs_keeps_its_bytes() {
+    let partitions = vec![TopicPartition { topic: TOPIC, partition: 3 }];
+    let report = ReportCrashedLogs { broker: BrokerId(1), broker_epoch: BrokerEpoch(2), partitions };
+    pin("report_crashed_logs", report, ());
+}
+
+#[test]
 fn commands_for_the_object_store_keep_their_bytes() {
     let event = common::store_lease::LeaseEvent::Admitted { by: TOPIC };
     pin("record_lease_event", RecordLeaseEvent(event), ());

@@ -144,6 +144,14 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_setting_above_the_level_of_the_cluster_is_omitted_alone() {
+        let values = values("retention.ms=-1;drave.write.caching=true");
+        let source = ReportedSettings { values, ..Default::default() }.storable_in(&MetadataImage::default());
+        assert!(source.values.keys().eq(["retention.ms"]));
+        assert!(source.above_level.iter().eq(["drave.write.caching"]));
+    }
+
+    #[test]
     fn a_source_that_stops_naming_a_principal_keeps_it_only_for_the_same_target() {
         let last = values("drave.schedule.target=a;drave.principal=::1 User:ann");
         let silent = |text| ReportedSettings { values: values(text), ..Default::default() };

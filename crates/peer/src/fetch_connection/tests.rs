@@ -83,8 +83,8 @@ async fn requests_of_a_stream_get_their_responses_in_order() {
     connection.call(1, 0, b"begin", hang_limit(), IGNORED).await.unwrap();
     connection.send(1, 0, b"first", hang_limit()).await.unwrap();
     connection.send(1, 0, b"second", hang_limit()).await.unwrap();
-    assert_eq!(&*connection.receive(hang_limit(), IGNORED).await.unwrap(), b"first");
-    assert_eq!(&*connection.receive(hang_limit(), IGNORED).await.unwrap(), b"second");
+    assert_eq!(&*connection.receive(hang_limit(), true, IGNORED).await.unwrap(), b"first");
+    assert_eq!(&*connection.receive(hang_limit(), true, IGNORED).await.unwrap(), b"second");
     server.await.unwrap();
 }
 
@@ -272,7 +272,7 @@ async fn after_a_long_wait_the_next_read_does_not_block() {
             tokio::time::sleep(MAX_BLOCKING).await;
             late.send(()).unwrap();
         };
-        let (response, ()) = tokio::join!(biased; connection.receive(hang_limit(), IGNORED), release);
+        let (response, ()) = tokio::join!(biased; connection.receive(hang_limit(), true, IGNORED), release);
         assert_eq!(&*response.unwrap(), b"late");
         assert_eq!(wait_of(&connection), ResponseWait::InEventLoop);
     })

@@ -13,13 +13,22 @@ pub(super) const MAX_UNSYNCED_AGE: Duration = Duration::from_secs(60);
 pub(super) struct LogDurability {
     /// `None` after a sync of the whole log.
     unsynced: Option<UnsyncedTail>,
-    is_tail_new: bool,
+    pub commit: CommitStage,
     progress: UncheckpointedProgress,
     checkpointed_log_start: Offset,
     max_recovery_point: Offset,
     recovered_end: Offset,
     /// The log end at which a blank replica first had all committed records.
     copied_end: Option<Offset>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CommitStage {
+    None,
+    /// The committer has the log.
+    Queued,
+    /// The sync lacked descriptors or space, and log maintenance repeats it.
+    Failed,
 }
 
 /// The reasons to write checkpoints ahead of schedule, since log maintenance last took them.
@@ -29,7 +38,7 @@ pub(super) struct UncheckpointedProgress {
     pub has_compacted: bool,
 }
 
-/// The records that a power failure would lose.
+/// The records that are not synced in place.
 #[derive(Clone, Copy, Debug)]
 struct UnsyncedTail {
     /// The time of the oldest append.
@@ -43,7 +52,7 @@ impl LogDurability {
         let is_synced = log.synced_end_offset >= log.log_end_offset;
         LogDurability {
             unsynced: (!is_synced).then(|| UnsyncedTail { since: Mono::default(), bytes: 0 }),
-            is_tail_new: false,
+            commit: CommitStage::None,
             progress: UncheckpointedProgress::default(),
             checkpointed_log_start: log.log_start_offset,
             max_recovery_point: Offset::MAX,
@@ -53,13 +62,7 @@ impl LogDurability {
     }
 
     pub fn appended(&mut self, bytes: u64, now: Now) {
-        self.is_tail_new |= self.unsynced.is_none();
         self.unsynced.get_or_insert(UnsyncedTail { since: now.mono, bytes: 0 }).bytes += bytes;
-    }
-
-    /// Whether an append since the last call was the first one after a sync.
-    pub(crate) fn take_new_tail(&mut self) -> bool {
-        std::mem::take(&mut self.is_tail_new)
     }
 
     pub(crate) fn unsynced_bytes(&self) -> u64 {
@@ -73,6 +76,9 @@ impl LogDurability {
 
     pub fn synced(&mut self, bytes: u64) {
         self.progress.synced_bytes += bytes;
+        if self.commit == CommitStage::Failed {
+            self.commit = CommitStage::None;
+        }
     }
 
     pub fn compacted(&mut self) {
@@ -88,10 +94,10 @@ impl LogDurability {
         std::mem::take(&mut self.progress)
     }
 
-    /// The time at which the unsynced records exceed `max_age` or `max_bytes`.
-    pub(crate) fn sync_due(&self, max_age: Duration, max_bytes: u64) -> Option<Mono> {
+    /// The time at which the unsynced records exceed [`MAX_UNSYNCED_AGE`] or `max_bytes`.
+    pub(crate) fn sync_due(&self, max_bytes: u64) -> Option<Mono> {
         let UnsyncedTail { since, bytes } = self.unsynced?;
-        Some(if bytes >= max_bytes { Mono::default() } else { since.plus(max_age.min(MAX_UNSYNCED_AGE)) })
+        Some(if bytes >= max_bytes { Mono::default() } else { since.plus(MAX_UNSYNCED_AGE) })
     }
 
     pub(crate) fn checkpointed_log_start(&self) -> Offset {

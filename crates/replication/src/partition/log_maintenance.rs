@@ -2,6 +2,7 @@
 
 use super::changes::BackgroundTask;
 use super::checkpoint;
+use super::committer::Committer;
 use super::deletion::RetentionRun;
 use super::deletion::directories::remove_marked;
 use super::parallel::{self, SYNCING_THREADS};
@@ -30,9 +31,8 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes synced in a directory after which its recovery points are written ahead of schedule.
 const MAX_SYNCED_BYTES: u64 = 64 << 20;
 
-/// The syncs of one directory that run at a time. Periodic ones are few, so that they leave the disk to requests.
-const MAX_PERIODIC_SYNCS: usize = 4;
-const MAX_DEADLINE_SYNCS: usize = 16;
+/// The files of a journal are deleted after this time. Even a reused one may hold records that have been deleted.
+const MAX_JOURNAL_AGE: Duration = Duration::from_secs(600);
 
 /// Runs the maintenance of all log directories.
 pub struct LogMaintenance {
@@ -41,7 +41,7 @@ pub struct LogMaintenance {
     requests: mpsc::UnboundedReceiver<PendingDeletion>,
     /// Directories without a running round.
     idle: Vec<DirMaintenance>,
-    /// Two for each directory, until they are started.
+    /// One for each directory, until they are started.
     lanes: Vec<SyncLane>,
     /// Changed partitions and deletions of the other directories.
     changed: BTreeMap<TopicPartition, Arc<Replica>>,
@@ -55,9 +55,10 @@ struct DirMaintenance {
     table: Arc<PartitionTable>,
     config: Arc<BrokerConfig>,
     changed: Vec<Arc<Replica>>,
-    /// For logs with `flush.ms`, and for all others.
-    deadline_syncs: mpsc::UnboundedSender<SyncRequest>,
-    periodic_syncs: mpsc::UnboundedSender<SyncRequest>,
+    syncs: mpsc::UnboundedSender<SyncRequest>,
+    committer: Arc<Committer>,
+    /// The time at which the files of the journal expire.
+    journal_due: Option<Mono>,
     retention_due: Mono,
     high_watermarks_due: Mono,
     recovery_points_due: Mono,
@@ -84,8 +85,7 @@ impl LogMaintenance {
         requests: mpsc::UnboundedReceiver<PendingDeletion>,
     ) -> LogMaintenance {
         let new = |dir: &Arc<DirHandle>| DirMaintenance::new(dir.clone(), table.clone(), config.clone());
-        let (idle, lanes): (_, Vec<_>) = dirs.all().iter().map(new).unzip();
-        let lanes = lanes.into_iter().flatten().collect();
+        let (idle, lanes) = dirs.all().iter().map(new).unzip();
         LogMaintenance { table, clock, requests, idle, lanes, changed: BTreeMap::new(), deletions: vec![] }
     }
 
@@ -159,17 +159,16 @@ impl DirMaintenance {
         dir: Arc<DirHandle>,
         table: Arc<PartitionTable>,
         config: Arc<BrokerConfig>,
-    ) -> (DirMaintenance, [SyncLane; 2]) {
-        let (deadline_syncs, deadlines) = SyncLane::new(table.clone(), MAX_DEADLINE_SYNCS);
-        table.dirty().send_deadlines_to(dir.id(), deadline_syncs.clone());
-        let (periodic_syncs, periodic) = SyncLane::new(table.clone(), MAX_PERIODIC_SYNCS);
+    ) -> (DirMaintenance, SyncLane) {
+        let (syncs, lane) = SyncLane::new(table.clone());
         let maintenance = DirMaintenance {
+            committer: table.committer(&dir),
             dir,
             table,
             config,
             changed: vec![],
-            deadline_syncs,
-            periodic_syncs,
+            syncs,
+            journal_due: None,
             retention_due: Mono::default(),
             high_watermarks_due: Mono::default(),
             recovery_points_due: Mono::default(),
@@ -181,7 +180,7 @@ impl DirMaintenance {
             synced_bytes: 0,
             has_compacted: false,
         };
-        (maintenance, [deadlines, periodic])
+        (maintenance, lane)
     }
 
     /// Ends the interval of the most frequent checkpoint without a round, if the round would not write it.
@@ -202,6 +201,7 @@ impl DirMaintenance {
             || self.has_compacted
             || self.dir.space().is_low()
             || self.next_upkeep <= now
+            || self.journal_due.is_some_and(|due| due <= now)
             || periodic.iter().any(|due| *due <= now)
     }
 
@@ -237,6 +237,7 @@ impl DirMaintenance {
             delete_old_segments(&replicas, now)
         }
         self.delete_partitions(now);
+        self.keep_journal(now.mono);
         let upkeep = |replica: &Arc<Replica>| Some((replica.id(), replica.next_maintenance()?));
         for (at, due) in replicas.iter().filter_map(upkeep) {
             self.upkeep_due.insert(at, due);
@@ -255,17 +256,26 @@ impl DirMaintenance {
         replicas
     }
 
-    /// Appends announce their own deadlines. A new `flush.ms`, a restart and a failed sync lead to others.
     fn request_syncs(&self, replicas: &[Arc<Replica>], now: Now) {
         for replica in replicas {
-            let Some(due) = replica.next_flush() else { continue };
-            // The lanes end only with the maintenance.
-            if replica.has_flush_deadline() {
-                let _ = self.deadline_syncs.send((due, replica.id()));
-            } else if due <= now.mono {
-                let _ = self.periodic_syncs.send((due, replica.id()));
+            if let Some(due) = replica.next_flush().filter(|due| *due <= now.mono) {
+                // The lane ends only with the maintenance.
+                let _ = self.syncs.send((due, replica.id()));
             }
         }
+    }
+
+    fn keep_journal(&mut self, now: Mono) {
+        if !self.dir.is_online() {
+            self.journal_due = None;
+            return;
+        }
+        self.committer.release_left_file();
+        if self.journal_due.is_some_and(|due| due <= now) && self.committer.expire_journal() {
+            self.journal_due = None;
+        }
+        let due = self.journal_due.unwrap_or(now.plus(MAX_JOURNAL_AGE));
+        self.journal_due = self.committer.has_journal_files().then_some(due);
     }
 
     fn note_changes(&mut self, replicas: &[Arc<Replica>]) {
@@ -355,8 +365,7 @@ impl DirMaintenance {
 
 fn retain(replica: &Replica, run: RetentionRun, now: Now) {
     let mut retained = replica.retain_for(run, now);
-    if retained.as_ref().is_ok_and(|retained| retained.awaits_sync) && replica.request_flush() {
-        replica.flush();
+    if retained.as_ref().is_ok_and(|retained| retained.awaits_sync) && replica.sync().is_ok() {
         retained = replica.retain_for(run, now);
     }
     replica.set_fault(LogFault::Retention, retained.as_ref().err().map(ToString::to_string));
@@ -393,8 +402,8 @@ fn is_due(due: &mut Mono, now: Now, interval: Duration) -> bool {
     true
 }
 
-/// Closes all partitions, writes all checkpoints, and marks directories without errors as cleanly shut down. Waits for
-/// every directory, but one that hangs does not delay the others.
+/// Closes all partitions and writes all checkpoints. In directories without errors, deletes the journal and marks the
+/// shutdown as clean. Waits for every directory, but one that hangs does not delay the others.
 pub async fn close_all(table: &Arc<PartitionTable>, dirs: &LogDirs, broker_epoch: BrokerEpoch) {
     let close = |dir: &Arc<DirHandle>| {
         let table = table.clone();
@@ -429,8 +438,8 @@ pub(super) fn close(table: &PartitionTable, dir: &DirHandle, broker_epoch: Broke
     }
     let written = checkpoint::write(table, dir, checkpoint::ALL);
     table.start_reasons().store(table, dir, &replicas);
-    let marked =
-        if is_clean { written.and_then(|()| dir.mark_clean_shutdown(broker_epoch.0)) } else { written };
+    let mark = |()| table.committer(dir).close().and_then(|()| dir.mark_clean_shutdown(broker_epoch.0));
+    let marked = if is_clean { written.and_then(mark) } else { written };
     if let Err(error) = marked {
         tracing::error!(dir = %dir.path().display(), %error, "log directory could not be marked as cleanly shut down");
     }

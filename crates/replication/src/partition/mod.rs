@@ -11,7 +11,9 @@
 //! - `truncated`: expires the copies of committed records that were truncated
 //! - `strays`: the directories that the metadata does not know
 //! - `log_maintenance`: once a second, retention, checkpoints and deletions
-//! - `sync_lane`: the syncs that maintenance finds due
+//! - `committer`: makes appends durable, in the journal or in place
+//! - `synced_logs`: the evidence that a crash has lost no confirmed record
+//! - `sync_lane`: the periodic syncs, which advance the recovery points
 //! - `cleaner`: compacts logs by key
 //! - `repair`: replaces damaged records by those of other replicas
 //! - `tiering`: uploads segments to the object store, and lets followers skip them
@@ -21,12 +23,12 @@ pub(crate) mod backlog_meter;
 pub mod changes;
 pub mod checkpoint;
 pub mod cleaner;
+pub mod committer;
 pub mod data_loss;
 pub mod driver;
 mod durability;
 mod faults;
 pub mod features;
-mod flusher;
 pub mod log_maintenance;
 pub mod moves;
 mod parallel;
@@ -39,6 +41,7 @@ pub mod session_changes;
 pub mod state;
 pub mod strays;
 mod sync_lane;
+pub mod synced_logs;
 pub mod table;
 pub mod tiering;
 pub mod topic_replicas;

@@ -21,6 +21,7 @@ mod assignment;
 mod balancer;
 mod config;
 mod confirm;
+mod crash;
 mod creation;
 mod deleted_names;
 mod disk_inventory;
@@ -29,7 +30,6 @@ mod found_logs;
 mod lost_logs;
 mod missing;
 mod moves;
-mod process_crash;
 mod removal;
 mod role_change;
 mod stray;
@@ -42,15 +42,16 @@ pub use role_change::{Role, RoleChange, step_down_offline};
 
 use super::changes::{BackgroundTask, DirtyMarker};
 use super::checkpoint;
+use super::committer::Committer;
 use super::deletion::skip_restored;
-use super::parallel;
+use super::parallel::{self, SYNCING_THREADS};
 use super::replica::{CheckpointValues, Replica, ReplicaSettings};
 use super::state::RoleTransition;
 use super::table::{OfflinePartition, PartitionSlot, PartitionTable};
 use super::truncation::truncate_for_failback;
 use ::config::BrokerConfig;
 use assignment::assignment;
-use common::types::{BrokerEpoch, BrokerId, Mono, Now, TopicPartition, Uuid};
+use common::types::{BrokerId, Mono, Now, TopicPartition, Uuid};
 use config::TopicSettings;
 use disk_inventory::{CheckpointedOffsets, DiskInventory};
 use metadata::MetadataImage;
@@ -63,6 +64,7 @@ use std::sync::Arc;
 use storage::checkpoint::{CheckpointError, read_topic_id, write_topic_id};
 use storage::dirs::{DirHandle, LogDirs, PartitionName};
 use storage::disk::{DiskErrorKind, classify_error};
+use storage::journal::Journal;
 use storage::kafka_uuid;
 use storage::log::{LogCheckpoint, LogEnv, LogError, LogWriter, ReplicaCheckpoint};
 use tokio::sync::mpsc;
@@ -77,6 +79,8 @@ pub struct ReconcilerContext {
     pub dirs: Arc<LogDirs>,
     pub table: Arc<PartitionTable>,
     pub config: Arc<BrokerConfig>,
+    /// The limit for each file of a journal. With 0, all logs are synced in place.
+    pub journal_file_bytes: u64,
     /// Receives each role change, in order.
     pub roles: mpsc::UnboundedSender<RoleChange>,
     /// Receives directories to delete once no reader can open a file in them.
@@ -140,8 +144,16 @@ struct LogToOpen {
 }
 
 impl Reconciler {
-    /// Lists the log directories, and opens no log yet.
+    /// Replays the journals, lists the log directories, and opens no log yet.
     pub fn new(parts: ReconcilerContext) -> io::Result<Reconciler> {
+        for dir in parts.dirs.all() {
+            if let Err(error) = crash::replay_journal(&parts.env, dir, &parts.table) {
+                dir.fail(&error);
+            }
+            let journal =
+                Journal::new(parts.env.disk.clone(), dir.path().to_owned(), parts.journal_file_bytes);
+            parts.table.add_committer(Committer::new(dir.clone(), &parts.table, journal));
+        }
         let inventory = DiskInventory::take(&parts.dirs, &parts.table)?;
         let configs = TopicSettings::new(parts.config.clone());
         Ok(Reconciler {
@@ -156,20 +168,6 @@ impl Reconciler {
             awaited: BTreeMap::new(),
             elections: BTreeMap::new(),
         })
-    }
-
-    /// Directories that lost nothing written up to the end of a broker epoch, with that epoch: they were cleanly shut
-    /// down, or last used in this boot of the machine, so that its page cache still had every write.
-    ///
-    /// A directory restored from a backup is listed too, with an epoch that has ended.
-    pub fn intact_dirs(&self, boot_id: &str) -> Vec<(Uuid, BrokerEpoch)> {
-        let in_boot = |dir: &DirHandle| dir.epoch_in_boot(boot_id).ok().flatten();
-        let epoch =
-            |dir: &DirHandle| self.inventory.clean_epoch(dir).or_else(|| in_boot(dir).map(BrokerEpoch));
-        let online = self.parts.dirs.all().iter().filter(|dir| dir.is_online());
-        // Reading the epoch may take a directory offline.
-        let intact = online.filter_map(|dir| Some((dir.id(), epoch(dir)?)).filter(|_| dir.is_online()));
-        intact.collect()
     }
 
     /// Gives open replicas their roles in `image`, and does one batch of disk work. While [`Reconciler::has_more`],
@@ -309,8 +307,8 @@ impl Reconciler {
         for dir in self.parts.dirs.all().iter().filter(|dir| dir.is_online()) {
             let written =
                 self.with_free_descriptors(|| checkpoint::write(&self.parts.table, dir, checkpoint::ALL));
-            if written.is_ok() {
-                self.mark_recovered(dir);
+            if written.is_ok() && self.parts.table.is_recovered(dir) {
+                dir.mark_recovered();
             }
             done &= is_settled(written, dir);
         }
@@ -382,7 +380,20 @@ impl Reconciler {
     /// Opens logs, on several threads if there are many.
     fn open_all(&self, wanted: &[LogToOpen], now: Now) {
         let threads = self.parts.config.log_maintenance.recovery_threads * self.parts.dirs.all().len();
+        let caching = wanted.iter().filter(|log| self.configs.settings(&log.topic.name).caches_writes);
+        self.parts.table.synced_logs().add_caching(caching.map(|log| log.topic.id));
         let slots = parallel::map(wanted, threads, |wanted| (wanted.id(), self.open(wanted, now)));
+        let mut unsynced = vec![];
+        for (log, (_, slot)) in wanted.iter().zip(&slots) {
+            self.note_if_crashed(log, slot);
+            if let PartitionSlot::Open(replica) = slot
+                && replica.needs_sync_before_serving()
+            {
+                unsynced.push(replica);
+            }
+        }
+        // A replica handles its own failure.
+        parallel::map(&unsynced, SYNCING_THREADS, |replica| _ = replica.sync());
         self.parts.table.put(slots);
     }
 
@@ -395,7 +406,7 @@ impl Reconciler {
             return PartitionSlot::Offline(OfflinePartition { dir, name, checkpointed, is_retryable });
         }
         match self.try_open(wanted, now) {
-            Ok(replica) => PartitionSlot::Open(Arc::new(replica)),
+            Ok(replica) => PartitionSlot::Open(replica),
             Err(error) => {
                 let is_retryable = is_temporary(judged(&wanted.dir, &error));
                 tracing::error!(partition = %name, dir = %wanted.dir.path().display(), %error, is_retryable,
@@ -405,7 +416,7 @@ impl Reconciler {
         }
     }
 
-    fn try_open(&self, wanted: &LogToOpen, now: Now) -> Result<Replica, LogError> {
+    fn try_open(&self, wanted: &LogToOpen, now: Now) -> Result<Arc<Replica>, LogError> {
         let path = wanted.path();
         let has_topic_id = self.check_topic_id(wanted, &path)?;
         let settings = self.configs.settings(&wanted.topic.name);
@@ -435,10 +446,10 @@ impl Reconciler {
         let restored = wanted.topic.restored_in_store(wanted.partition.index);
         let committed = restored.map_or(Ok(0), |offsets| skip_restored(&mut log, offsets, now))?;
         let topic = self.parts.table.traffic().of(&wanted.topic.name);
-        let dir = wanted.dir.clone();
+        let committer = self.parts.table.committer(&wanted.dir);
         let marker = DirtyMarker::new(wanted.id(), self.parts.table.dirty().clone());
         let high_watermark = marked.high_watermark.max(committed);
-        let replica = Replica::new(marker, topic, self.parts.me, dir, log, settings, high_watermark);
+        let replica = Replica::new(marker, topic, self.parts.me, committer, log, settings, high_watermark);
         self.parts.table.start_reasons().recall(&replica, restored.map(|offsets| offsets.start));
         Ok(replica)
     }

@@ -203,7 +203,7 @@ mod tests {
             isr: isr.to_vec(),
             elr: vec![],
             brokers: DecidedPartition::unfenced([1, 2, 3]),
-            flush: false,
+            caches_writes: false,
         }
     }
 

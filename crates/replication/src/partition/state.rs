@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The high watermark is the lowest *acknowledged end* in the *maximal ISR*:
-//! - The acknowledged end of a replica is its log end, or with `flush.messages=1` the end of its synced records. A
+//! - The acknowledged end of a replica is its durable end, or with write caching its log end. A
 //!   follower acknowledges all records below the offset that it fetches.
 //! - The maximal ISR is the committed ISR, with the replicas that a pending ISR change would add.
 //!
@@ -58,6 +58,8 @@ pub struct Assignment {
     /// Broker epochs of the replicas that may be proposed for the ISR: the broker is active, or leads the partition and
     /// is not fenced, and the log directory is online.
     pub epochs: BTreeMap<BrokerId, BrokerEpoch>,
+    /// The replicas whose brokers are in a controlled shutdown.
+    pub stopping: Vec<BrokerId>,
     /// The first leader epoch after the last restore of the topic, if it was ever deleted.
     pub restored_in: Option<LeaderEpoch>,
     /// Replicas that only an operator can elect.
@@ -136,6 +138,8 @@ pub struct State {
     pending: Option<PendingIsrChange>,
     shared_log: SharedLog,
     history: LogEndHistory,
+    /// The leader epoch and the promised end with which this replica has asked for another leader.
+    handover: Option<(LeaderEpoch, Offset)>,
     /// The replicas that have joined or left the ISR, until that is logged.
     isr_events: Vec<(BrokerId, IsrReason)>,
 }
@@ -154,6 +158,7 @@ impl State {
             first_copies: vec![],
             elr: vec![],
             epochs: BTreeMap::new(),
+            stopping: vec![],
             restored_in: None,
             blank: vec![],
             missed_commits: Default::default(),
@@ -170,6 +175,7 @@ impl State {
             pending: None,
             shared_log: SharedLog::default(),
             history: LogEndHistory::default(),
+            handover: None,
             isr_events: vec![],
         };
         state.clamp();
@@ -190,7 +196,7 @@ impl State {
         }
         let new_epoch = assignment.leader_epoch > known.leader_epoch;
         if new_epoch {
-            self.shared_log.end_epoch(known, assignment.leader_epoch);
+            self.shared_log.end_epoch(known, &assignment);
         }
         let before = std::mem::replace(&mut self.assignment, assignment);
         self.record_isr_events(&before.isr);

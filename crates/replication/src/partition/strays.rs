@@ -1,4 +1,5 @@
-//! Partition directories that the metadata does not know. They stay until an operator deletes them.
+//! Partition directories that the metadata does not know, and journal files that were set aside. They stay until an
+//! operator deletes them.
 
 use common::seam;
 use std::collections::BTreeSet;
@@ -31,7 +32,7 @@ impl StrayDirectories {
             sleep(CHECK_INTERVAL).await;
             let (mut gone, disk) = (self.all(), disk.clone());
             let gone = seam::run_blocking(move || {
-                gone.retain(|path| !disk.has_dir(path));
+                gone.retain(|path| disk.identity(path).is_err());
                 gone
             });
             let gone = gone.await;

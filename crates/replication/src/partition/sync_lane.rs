@@ -1,4 +1,4 @@
-//! Syncs the logs of one directory when they are due, a few at a time.
+//! Runs the periodic syncs of one directory, a few at a time, so that they leave the disk to commits.
 
 use super::table::PartitionTable;
 use common::seam::{self, Clock};
@@ -7,9 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
 
-/// A log with the time at which its sync is due. A request may be repeated.
+const MAX_RUNNING: usize = 4;
+
+/// A log with the time at which its sync has become due. A request may be repeated.
 pub(super) type SyncRequest = (Mono, TopicPartition);
 
 /// The logs of one lane never wait for those of another.
@@ -17,30 +18,23 @@ pub(super) struct SyncLane {
     table: Arc<PartitionTable>,
     requests: mpsc::UnboundedReceiver<SyncRequest>,
     waiting: BTreeSet<SyncRequest>,
-    max_running: usize,
 }
 
 impl SyncLane {
-    pub fn new(
-        table: Arc<PartitionTable>,
-        max_running: usize,
-    ) -> (mpsc::UnboundedSender<SyncRequest>, SyncLane) {
+    pub fn new(table: Arc<PartitionTable>) -> (mpsc::UnboundedSender<SyncRequest>, SyncLane) {
         let (sender, requests) = mpsc::unbounded_channel();
-        (sender, SyncLane { table, requests, waiting: BTreeSet::new(), max_running })
+        (sender, SyncLane { table, requests, waiting: BTreeSet::new() })
     }
 
     /// Runs until the sender is dropped.
     pub async fn run(mut self, clock: Clock) {
         let mut running = JoinSet::new();
         loop {
-            let now = clock.now();
-            while running.len() < self.max_running
-                && let Some(sync) = self.take_due(now)
+            while running.len() < MAX_RUNNING
+                && let Some(sync) = self.take_next(clock.now())
             {
                 running.spawn(seam::blocking(sync));
             }
-            let next = self.waiting.first().filter(|_| running.len() < self.max_running);
-            let pause = next.map(|(due, _)| due.since(now.mono));
             tokio::select! {
                 biased;
                 Some(_) = running.join_next() => {}
@@ -48,21 +42,19 @@ impl SyncLane {
                     Some(request) => _ = self.waiting.insert(request),
                     None => return,
                 },
-                () = async { sleep(pause.unwrap_or_default()).await }, if pause.is_some() => {}
             }
         }
     }
 
     /// The sync that has been due for the longest time. It blocks, also for the lock of the replica.
-    fn take_due(&mut self, now: Now) -> Option<impl FnOnce() + use<>> {
-        self.waiting.first().filter(|(due, _)| *due <= now.mono)?;
+    fn take_next(&mut self, now: Now) -> Option<impl FnOnce() + use<>> {
         let replica = self.table.get(self.waiting.pop_first()?.1);
         Some(move || {
             if let Ok(replica) = replica
                 && replica.is_flush_due(now)
-                && replica.request_flush()
             {
-                replica.flush();
+                // The replica handles a failure.
+                _ = replica.sync();
             }
         })
     }
@@ -70,7 +62,7 @@ impl SyncLane {
     #[cfg(test)]
     pub(crate) fn sync_due(&mut self, now: Now) {
         self.waiting.extend(std::iter::from_fn(|| self.requests.try_recv().ok()));
-        while let Some(sync) = self.take_due(now) {
+        while let Some(sync) = self.take_next(now) {
             sync();
         }
     }

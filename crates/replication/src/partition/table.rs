@@ -2,6 +2,7 @@
 
 use super::changes::{BackgroundTask, DirtyByTask};
 use super::checkpoint::CachedCheckpoints;
+use super::committer::Committer;
 use super::data_loss::DataLosses;
 use super::deletion::StartReasons;
 use super::moves::Moves;
@@ -9,6 +10,7 @@ use super::recopies::RecopyRequests;
 use super::repair::ReplicaRepairs;
 use super::replica::{CheckpointValues, RefusedBatches, Replica};
 use super::strays::StrayDirectories;
+use super::synced_logs::SyncedLogs;
 use super::topic_replicas::TopicReplicas;
 use super::truncated::TruncatedRecords;
 use common::metrics::TopicTraffic;
@@ -16,9 +18,9 @@ use common::quota::Throttles;
 use common::types::{ErrorCode, TopicPartition, Uuid};
 use config::{BrokerConfig, CleanerSettings};
 use rpds::HashTrieMapSync;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
-use storage::dirs::PartitionName;
+use storage::dirs::{DirHandle, PartitionName};
 use storage::sync::{ArcSwap, Mutex};
 use tokio::sync::watch;
 
@@ -97,6 +99,11 @@ pub struct PartitionTable {
     checkpoints: Mutex<HashMap<Uuid, Arc<Mutex<CachedCheckpoints>>>>,
     /// The directories whose checkpoints log maintenance must write even if no open log changes.
     pub(super) dirs_with_removals: Mutex<HashSet<Uuid>>,
+    /// By directory id.
+    committers: Mutex<BTreeMap<Uuid, Arc<Committer>>>,
+    synced_logs: SyncedLogs,
+    /// Logs that may lack committed records since a crash, which the registration of the broker does not show.
+    crashed: Mutex<BTreeSet<TopicPartition>>,
     throttles: Arc<Throttles>,
     traffic: TopicTraffic,
     dirty: Arc<DirtyByTask>,
@@ -118,6 +125,9 @@ impl Default for PartitionTable {
             roles_assigned: watch::Sender::new(0),
             checkpoints: Mutex::default(),
             dirs_with_removals: Mutex::default(),
+            committers: Mutex::default(),
+            synced_logs: SyncedLogs::default(),
+            crashed: Mutex::default(),
             data_losses: DataLosses::default(),
             start_reasons: StartReasons::default(),
             truncated: TruncatedRecords::default(),
@@ -142,6 +152,42 @@ impl PartitionTable {
             None if slots.offline.contains_key(&at) => Err(ErrorCode::KafkaStorageError),
             None => Err(ErrorCode::NotLeaderOrFollower),
         }
+    }
+
+    pub(super) fn add_committer(&self, committer: Committer) {
+        self.committers.lock().insert(committer.dir().id(), Arc::new(committer));
+    }
+
+    /// Every log directory has one, from the creation of the reconciler on.
+    pub(super) fn committer(&self, dir: &DirHandle) -> Arc<Committer> {
+        self.committers.lock()[&dir.id()].clone()
+    }
+
+    pub fn committers(&self) -> Vec<Arc<Committer>> {
+        self.committers.lock().values().cloned().collect()
+    }
+
+    pub fn synced_logs(&self) -> &SyncedLogs {
+        &self.synced_logs
+    }
+
+    pub(super) fn note_crashed(&self, at: TopicPartition) {
+        self.crashed.lock().insert(at);
+    }
+
+    /// The controller must know these before the broker is unfenced.
+    pub fn crashed(&self) -> BTreeSet<TopicPartition> {
+        self.crashed.lock().clone()
+    }
+
+    pub fn note_crashes_reported(&self) {
+        self.crashed.lock().clear();
+    }
+
+    /// Whether the next start need not repeat what this one has found out about `dir`. Offline logs have not been
+    /// recovered yet.
+    pub fn is_recovered(&self, dir: &DirHandle) -> bool {
+        self.crashed.lock().is_empty() && self.offline().iter().all(|(_, log)| log.dir != dir.id())
     }
 
     /// A snapshot. `None` if no partition of the topic is open.

@@ -2,7 +2,7 @@
 //! records below it, so the records of a response are appended before the next request.
 //!
 //! ```text
-//!   commands ─► positions ─► sync acknowledged records ─► Fetch, waits at the leader ─► append or truncate ─┐
+//!   commands ─► await the last commits ─► positions ────► Fetch, waits at the leader ─► append or truncate ─┐
 //!      ▲                                                    └─ interrupted for a new partition              │
 //!      └────────────────────────────────────────────────────────────────────────────────────────────────────┘
 //! ```
@@ -50,7 +50,7 @@ const MAX_RESPONSE_GRACE: Duration = Duration::from_secs(30);
 const MAX_SKIP_BACKOFF: Duration = Duration::from_millis(100);
 /// The leader and the follower handle a response in one piece, during which requests of clients can wait.
 const BALANCER_FETCH_BYTES: i32 = 128 << 10;
-/// Changes never wake a fetcher: it takes the dirty partitions before each request.
+/// Only commits wake a fetcher. It takes the other changes before each request.
 const INTEREST: Interest = Interest { appended: false, committed: false, other: true, once: false };
 
 type FollowerFetchSession = ClientFetchSession<ReplicaFetchTarget>;
@@ -276,20 +276,19 @@ impl<L: LeaderConnections> Fetcher<L> {
     /// Updates the fetch positions of all partitions that may have changed.
     async fn update_session(&mut self) {
         self.finish_truncations();
+        let dirty = self.await_commits().await;
         let known = std::mem::take(&mut self.to_check);
-        let dirty = self.notifier.take_dirty();
-        let dirty = dirty.iter().filter_map(|number| self.numbers.get(number));
-        let mut to_check: Vec<_> = dirty.filter(|id| !known.contains(id)).chain(&known).copied().collect();
+        let mut to_check: Vec<_> = dirty.difference(&known).chain(&known).copied().collect();
         for id in to_check.extract_if(.., |id| self.truncations.contains_key(id)) {
             self.to_check.insert(id);
             self.session.remove(id);
         }
-        self.sync(&to_check).await;
+        self.store_log_starts(&to_check).await;
         self.throttled_until = None;
         let (throttles, now) = (self.context.table.throttles(), self.context.clock.mono());
         let [manual, automatic] = [&throttles.follower, &throttles.balancer]
             .map(|throttle| throttle.wait(now, self.context.settings.fetch_backoff_max));
-        let mut waits_for_disk = !self.truncations.is_empty();
+        let (mut waits_for_disk, mut waits_for_commit) = (!self.truncations.is_empty(), false);
         for id in to_check {
             let Some(followed) = self.partitions.get_mut(&id) else { continue };
             self.handover.check(&followed.replica);
@@ -310,11 +309,15 @@ impl<L: LeaderConnections> Fetcher<L> {
                         self.to_check.insert(id);
                     }
                 }
-                _ => {
+                target => {
+                    waits_for_commit |= target.is_none() && followed.backoff.until().is_none();
                     self.to_check.insert(id);
                     self.session.remove(id);
                 }
             }
+        }
+        if waits_for_commit {
+            self.check_again_soon();
         }
         if waits_for_disk {
             self.wait_for_disk();
@@ -497,17 +500,20 @@ impl<L: LeaderConnections> FetcherContext<L> {
         }
     }
 
-    /// The next fetch position. `None` if the partition is in backoff, or enters it because it cannot be fetched.
+    /// The next fetch position. `None` if the partition is in backoff, enters it because it cannot be fetched, or
+    /// waits for its commit: a Fetch would acknowledge the whole log.
     fn target(&self, followed: &mut FollowedPartition) -> Option<ReplicaFetchTarget> {
         if followed.backoff.until().is_some() {
             return None;
         }
-        let position = followed.replica.position(followed.epoch);
-        let position = position.ok().filter(|position| position.may_acknowledge);
-        if position.is_none() {
+        let Ok(position) = followed.replica.position(followed.epoch) else {
             followed.backoff.failed(self.settings.fetch_backoff_max);
+            return None;
+        };
+        if !position.may_acknowledge {
+            return None;
         }
-        let mut target = self.target_at(followed.epoch, position?);
+        let mut target = self.target_at(followed.epoch, position);
         if followed.replica.is_balancer_copy() && followed.can_be_throttled() && !followed.backlog.is_losing()
         {
             target.max_bytes = target.max_bytes.min(BALANCER_FETCH_BYTES);

@@ -1,6 +1,7 @@
 //! Proposes ISR changes to the controller: in batches, and repeated until each one is decided.
 
 use super::isr_log::IsrLog;
+use super::stalled_leaders::StalledLeaders;
 use crate::partition::changes::BackgroundTask;
 use crate::partition::replica::Replica;
 use crate::partition::state::{IsrChange, LagLimits};
@@ -8,6 +9,7 @@ use crate::partition::table::PartitionTable;
 use common::seam::Clock;
 use common::types::{ErrorCode, PartitionEpoch, TopicPartition};
 use futures_util::FutureExt;
+use metadata::controller::FailedLog;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,13 +38,16 @@ pub struct IsrResponse {
     pub image_index: u64,
 }
 
-/// The controller's AlterPartition API.
+/// The controller's decisions on the ISR.
 pub trait AlterIsr: Send + 'static {
     /// An error leaves open whether the changes were accepted.
     fn alter(
         &self,
         changes: Vec<(TopicPartition, IsrChange)>,
     ) -> impl Future<Output = Result<IsrResponse, ErrorCode>> + Send;
+
+    /// Asks for other leaders. Does not wait for the metadata here, which may be on the same disk as the logs.
+    fn hand_over(&self, logs: Vec<FailedLog>) -> impl Future<Output = Result<(), ErrorCode>> + Send;
 }
 
 /// Sends the proposals of leaders to the [`IsrManager`].
@@ -80,6 +85,7 @@ pub struct IsrManager<A> {
     limits: LagLimits,
     /// Proposals without a decision.
     pending: Vec<Proposal>,
+    stalled: StalledLeaders,
 }
 
 impl<A: AlterIsr> IsrManager<A> {
@@ -90,7 +96,15 @@ impl<A: AlterIsr> IsrManager<A> {
         clock: Clock,
         limits: LagLimits,
     ) -> Self {
-        IsrManager { controller, inbox, table, clock, limits, pending: vec![] }
+        IsrManager {
+            controller,
+            inbox,
+            table,
+            clock,
+            limits,
+            pending: vec![],
+            stalled: StalledLeaders::default(),
+        }
     }
 
     /// Runs until all [`IsrProposals`] are dropped.
@@ -146,6 +160,23 @@ impl<A: AlterIsr> IsrManager<A> {
             }
         }
         log.write();
+        self.hand_over_stalled().await;
+    }
+
+    /// After an error, the next check finds the partitions again.
+    async fn hand_over_stalled(&mut self) {
+        let stalled = self.stalled.check(&self.table);
+        let Some((first, _)) = stalled.first() else { return };
+        let logs = stalled.iter().map(|(replica, offsets)| {
+            let TopicPartition { topic, partition } = replica.id();
+            FailedLog { topic, partition, leader_epoch: offsets.leader_epoch, waits: true }
+        });
+        if self.controller.hand_over(logs.collect()).await.is_err() {
+            return;
+        }
+        tracing::warn!(dir = %first.dir().path().display(), partitions = stalled.len(),
+            "the disk does not complete its syncs; followers with working disks now lead");
+        stalled.iter().for_each(|(replica, offsets)| replica.note_handover(offsets));
     }
 
     async fn alter(&self, changes: Vec<(TopicPartition, IsrChange)>) -> Result<IsrResults, ErrorCode> {

@@ -49,10 +49,12 @@ pub trait LeaderConnection: Send + Sync + 'static {
         ready(false)
     }
 
-    /// The next frame of a stream.
+    /// The next frame of a stream. Nothing is lost if the future is dropped. With `may_block`, the task may be unable
+    /// to react to anything else for a moment.
     fn receive(
         &mut self,
         _timeout: Duration,
+        _may_block: bool,
         _on_progress: OnProgress<'_>,
     ) -> impl Future<Output = Option<Bytes>> + Send {
         ready(None)
@@ -62,9 +64,6 @@ pub trait LeaderConnection: Send + Sync + 'static {
     fn has_response(&self) -> bool {
         false
     }
-
-    /// Reads as much of the next response as has arrived.
-    fn read_arrived(&mut self) {}
 }
 
 impl LeaderConnections for Arc<peer::BrokerConnector> {
@@ -102,8 +101,13 @@ impl LeaderConnection for peer::FetchConnection {
         peer::FetchConnection::send(self, key, version, body, timeout).await.is_ok()
     }
 
-    async fn receive(&mut self, timeout: Duration, on_progress: OnProgress<'_>) -> Option<Bytes> {
-        let response = peer::FetchConnection::receive(self, timeout, on_progress).await;
+    async fn receive(
+        &mut self,
+        timeout: Duration,
+        may_block: bool,
+        on_progress: OnProgress<'_>,
+    ) -> Option<Bytes> {
+        let response = peer::FetchConnection::receive(self, timeout, may_block, on_progress).await;
         response
             .inspect_err(|error| tracing::debug!(%error, "a replication stream from a leader failed"))
             .ok()
@@ -111,9 +115,5 @@ impl LeaderConnection for peer::FetchConnection {
 
     fn has_response(&self) -> bool {
         peer::FetchConnection::has_response(self)
-    }
-
-    fn read_arrived(&mut self) {
-        peer::FetchConnection::read_arrived(self);
     }
 }

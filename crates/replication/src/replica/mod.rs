@@ -16,6 +16,7 @@ mod isr_log;
 mod leader_connection;
 mod leader_reachability;
 mod leader_stream;
+mod stalled_leaders;
 #[cfg(test)]
 mod tests;
 

@@ -4,12 +4,14 @@ mod connections;
 mod handover;
 mod isr_changes;
 mod logs;
+mod slow_disks;
 mod stream;
 mod throttles;
 
 use super::leader_connection::{LeaderConnection, LeaderConnections};
 use super::*;
 use crate::partition::changes::{ChangeNotifier, Interest};
+use crate::partition::committer::pace::CommitPace;
 use crate::partition::replica::{
     Acks, FetchedAt, FollowerRead, FollowerReadResult, LeaderOffsets, ReadPosition, Replica,
 };
@@ -28,6 +30,7 @@ use kafka_protocol::messages::FetchRequest;
 use kafka_protocol::protocol::Decodable;
 use metadata::MetadataImage;
 use metadata::change::{Change, ConfigSet, PartitionChanged};
+use metadata::controller::FailedLog;
 use metadata::image::{ConfigResource, PartitionImage};
 use parking_lot::Mutex;
 use peer::OnProgress;
@@ -145,7 +148,7 @@ fn truth(leader: i32, epoch: i32, isr: &[i32]) -> DecidedPartition {
         isr: isr.iter().copied().map(BrokerId).collect(),
         elr: vec![],
         brokers: DecidedPartition::unfenced([1, 2, 3]),
-        flush: false,
+        caches_writes: false,
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
 use common::seam::net;
-use futures_util::FutureExt;
 use tokio::io::AsyncReadExt;
 
 use crate::tls::OwnedInput;
@@ -70,13 +69,10 @@ impl FrameInput {
         has_received(net::receive_blocking(input, &mut self.buffer))
     }
 
-    /// Reads as much of the next frame as has arrived. A broken connection fails again at its next use.
-    pub fn read_arrived(&mut self) {
-        while !self.has_frame() {
-            let may_block = matches!(&self.input, OwnedInput::Plain(input) if net::read_may_block(input));
-            if may_block || !matches!(self.receive().now_or_never(), Some(Ok(()))) {
-                return;
-            }
+    /// Keeps the next [`FrameInput::receive`] from waiting in the system call.
+    pub fn avoid_blocking(&self) {
+        if let OwnedInput::Plain(input) = &self.input {
+            net::forget_outdated_readiness(input);
         }
     }
 
@@ -164,22 +160,6 @@ mod tests {
             frames.push(bytes.split_to(len));
         }
         (frames, io::ErrorKind::UnexpectedEof)
-    }
-
-    #[tokio::test]
-    async fn frames_beyond_the_buffer_are_read_without_a_wait() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut sender = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-        let (input, _output) = Stream::Plain(net::of_kernel(listener.accept().await.unwrap().0)).into_split();
-        let frame = [&1000_u32.to_be_bytes()[..], &[0; 1000][..]].concat();
-        sender.write_all(&frame.repeat(10)).await.unwrap();
-        let mut input = FrameInput::new(input, &[], VALID_LENS);
-        input.receive().await.unwrap();
-        let frames = std::iter::from_fn(|| {
-            input.read_arrived();
-            input.buffered().unwrap()
-        });
-        assert_eq!(frames.count(), 10);
     }
 
     /// The first packet has been read before the input begins.

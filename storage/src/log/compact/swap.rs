@@ -151,6 +151,10 @@ impl LogWriter {
     fn accept(&mut self, compacted: &Compacted) -> Result<bool, LogError> {
         let is_current =
             !self.has_failed() && !self.view().needs_repair() && self.position_of(&compacted.basis).is_some();
+        if is_current {
+            // Before the new segments are staged, because recovery may complete the swap from then on.
+            self.leave_journal()?;
+        }
         // The file also shows that no round is overdue, so such a round writes it last.
         if is_current && !self.has_unrecorded_rounds() {
             self.raise_cleaner_end(compacted.round_end)?;
@@ -176,7 +180,7 @@ impl LogWriter {
             return Ok(false);
         };
         self.has_staged_compaction = false;
-        self.change_files(|log| log.swap_in(first, compacted))?;
+        self.change_files_beside_journal(|log| log.swap_in(first, compacted))?;
         if compacted.end == compacted.round_end {
             self.raise_cleaner_end(compacted.round_end)?;
         }

@@ -12,6 +12,7 @@ use crate::log::offset_mark::OffsetMark;
 use crate::log::truncated::{CopyKind, LogTail, TailPart};
 use crate::log::{LogWriter, Offset};
 use crate::segment::Segment;
+use crate::segment::directory::Directory;
 use crate::segment::inspect::{Found, Inspection};
 use crate::segment::verify::{Cursor, Expected, IndexUse};
 use crate::segment::window::ReadPath;
@@ -29,11 +30,27 @@ impl LogWriter {
     pub fn has_cut_intact_batches(&self) -> bool {
         self.intact_cut >= Some(self.log_end_offset)
     }
+
+    /// Whether recovery has found damage, or a torn write, from which damage in the last batch cannot be told.
+    pub fn was_found_faulty(&self) -> bool {
+        self.was_cut || self.has_cut_intact_batches() || self.view().needs_repair()
+    }
+}
+
+/// A mark without a valid offset applies to the present end of the log.
+pub(super) fn read_intact_cut(dir: &Directory, log_end: Offset) -> io::Result<Option<Offset>> {
+    let offset = OffsetMark::INTACT_CUT.read(dir)?;
+    if offset != Some(Offset::MAX) {
+        return Ok(offset);
+    }
+    OffsetMark::INTACT_CUT.write(dir, log_end)?;
+    Ok(Some(log_end))
 }
 
 impl Load<'_> {
     /// Call this before the log is cut at the offset `end`, which is at byte `at` of the segment `base`.
     pub(super) fn keep_cut(&mut self, base: Offset, at: u64, end: Offset) -> io::Result<()> {
+        self.was_cut = true;
         let Some((replica, time)) = self.replica else { return Ok(()) };
         let (mut parts, mut intact_end) = (vec![], end);
         for (segment, len) in self.listing.segments().into_iter().filter(|(segment, _)| *segment >= base) {

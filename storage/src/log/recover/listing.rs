@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use crate::disk::{DirEntry, Disk, File, Open};
 use crate::index::{IndexEntry, OffsetEntry, TimeEntry};
+use crate::journal::JournalKey;
+use crate::log::durable::parse_key_file;
 use crate::log::error::LogError;
 use crate::log::expiry_file::EXPIRED_PRODUCERS;
 use crate::log::offset_mark::OffsetMark;
@@ -28,6 +30,7 @@ pub struct Listing {
     pub has_resume_points: bool,
     pub has_expiry_file: bool,
     pub has_offset_marks: bool,
+    pub journal_keys: Vec<JournalKey>,
     list: SegmentList,
     /// The CRC of the list as it is stored. `u64::MAX` if the file is damaged.
     list_crc: u64,
@@ -145,6 +148,7 @@ impl Listing {
     fn new(entries: Vec<DirEntry>) -> Listing {
         let marks = [OffsetMark::PURGED_END.0, OffsetMark::CLEANER_END.0, OffsetMark::INTACT_CUT.0];
         let has_offset_marks = entries.iter().any(|entry| marks.contains(&entry.name.as_str()));
+        let journal_keys = entries.iter().filter_map(|entry| parse_key_file(&entry.name)).collect();
         let mut files = BTreeMap::new();
         let (mut is_marked, mut has_resume_points, mut has_expiry_file) = (false, false, false);
         for entry in entries.into_iter().filter(|entry| !entry.is_dir && entry.name != SEGMENT_LIST) {
@@ -163,6 +167,7 @@ impl Listing {
             has_resume_points,
             has_expiry_file,
             has_offset_marks,
+            journal_keys,
             ..Listing::default()
         }
     }

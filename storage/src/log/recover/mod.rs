@@ -6,6 +6,7 @@
 //!   checks file    │ scans all:   │ truncates at the first
 //!   size and index │ CRC, offsets │ invalid batch
 //! ```
+//! The replay of the `journal` comes first.
 //! Batches above the recovery point are written again, so that the next sync really writes them to the device.
 //! Below it, bad and missing batches are damage: their offsets stay in the log until they are repaired. If only the
 //! process has crashed, the same holds above it, except for an incomplete last batch. The segment that contains the
@@ -13,10 +14,13 @@
 //! entry are.
 
 mod cut;
+mod journal;
 mod listing;
+mod overlay;
 mod replay;
 mod scan;
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,8 +48,10 @@ use super::writer::LogWriter;
 use super::wrong_epochs::{add_continuation, log_correction};
 use super::{LogConfig, LogEnv, Offset, WrongEpochs};
 pub use cut::ReplicaCheckpoint;
+pub use journal::JournalReplay;
 pub use listing::stored_segments;
 pub(super) use listing::{Listing, MARKER_FILE};
+pub use overlay::ReplayedDir;
 pub(super) use replay::{
     ReplayedProducers, can_replay, next_with_marker, read_snapshot, replay, replay_onto, snapshots_in,
 };
@@ -107,19 +113,22 @@ impl LogWriter {
         load.segments()?;
         if load.has_stale_epochs {
             tracing::warn!(dir = %dir.path().display(), "leader epoch checkpoint is outdated: scanning all batches instead");
+            let was_cut = load.was_cut;
             listing = Listing::read(&dir)?;
-            load = Load::new(dir, config, start, replica, &listing, epoch_file);
+            load = Load { was_cut, ..Load::new(dir, config, start, replica, &listing, epoch_file) };
             (load.must_scan_epochs, load.stored_epochs) = (true, Arc::default());
             load.segments()?;
         }
-        let has_offset_marks = load.has_offset_marks;
+        let (has_offset_marks, was_cut) = (load.has_offset_marks, load.was_cut);
         let mut log = load.finish(now)?;
+        log.was_cut = was_cut;
+        log.adopt_journal_key(&listing.journal_keys)?;
         if has_offset_marks {
             log.purged_end = OffsetMark::PURGED_END.read(&log.shared.dir)?.min(Some(log.log_end_offset));
             let cleaner_end = OffsetMark::CLEANER_END.read(&log.shared.dir)?;
             log.cleaner_end =
                 cleaner_end.map(|end| if end == Offset::MAX { log.log_end_offset } else { end });
-            log.intact_cut = OffsetMark::INTACT_CUT.read(&log.shared.dir)?;
+            log.intact_cut = cut::read_intact_cut(&log.shared.dir, log.log_end_offset)?;
         }
         log.shared.list_crc.store(listing.list_crc(), Ordering::SeqCst);
         if log.view().needs_repair() {
@@ -155,6 +164,7 @@ struct Load<'a> {
     /// With the time of the recovery.
     replica: Option<(ReplicaCheckpoint, Wall)>,
     has_offset_marks: bool,
+    was_cut: bool,
     listing: &'a Listing,
     /// The epoch checkpoint is unreadable or outdated, so every batch must be scanned for its epoch.
     must_scan_epochs: bool,
@@ -193,6 +203,7 @@ impl Load<'_> {
             start,
             replica,
             has_offset_marks: listing.has_offset_marks,
+            was_cut: false,
             listing,
             must_scan_epochs: stored_epochs.is_none(),
             has_stale_epochs: false,
@@ -460,6 +471,7 @@ impl Load<'_> {
         if !self.start.clean {
             // A killed process may have left file names that are not durable yet.
             self.pending.names_changed();
+            self.schedule_snapshots(&snapshots)?;
         }
         let synced = if self.start.clean { self.log_end_offset } else { self.start.recovery_point };
         let active = self.active(now.wall);
@@ -556,8 +568,11 @@ impl Load<'_> {
     /// shutdown left it.
     fn remove_stray_snapshots(&self) -> Result<Vec<Offset>, LogError> {
         let known = self.segments[0].base_offset()..=self.log_end_offset;
-        let (mut kept, unusable): (Vec<Offset>, Vec<Offset>) =
-            self.listing.snapshots().into_iter().partition(|offset| known.contains(offset));
+        let (mut kept, unusable): (Vec<Offset>, Vec<Offset>) = self
+            .listing
+            .snapshots()
+            .into_iter()
+            .partition(|at| known.contains(at) && !self.is_torn_snapshot(*at));
         let newest = kept.last().copied();
         let is_base =
             |offset: &Offset| self.segments.binary_search_by_key(offset, |s| s.base_offset()).is_ok();
@@ -571,6 +586,27 @@ impl Load<'_> {
             self.dir.sync()?;
         }
         Ok(kept)
+    }
+
+    /// A check would later report such a snapshot as damage.
+    fn is_torn_snapshot(&self, offset: Offset) -> bool {
+        !self.start.has_all_writes()
+            && offset >= self.start.recovery_point
+            && read_snapshot(&self.dir, offset).is_err_and(|error| error.kind() == ErrorKind::InvalidData)
+    }
+
+    /// A killed process may not have synced the snapshots of its last rolls.
+    fn schedule_snapshots(&mut self, snapshots: &[Offset]) -> Result<(), LogError> {
+        let is_recent = |at: &Offset| self.start.written_end.is_some() && *at >= self.start.recovery_point;
+        let bases = self.segments.iter().map(|segment| segment.base_offset());
+        for base in bases.filter(|base| is_recent(base) && snapshots.binary_search(base).is_ok()) {
+            let file = self.dir.open_file(&file_name(base, SNAPSHOT), Open::Write)?;
+            match self.dir.files().hold() {
+                Some(held) => self.pending.held_file(file, held),
+                None => file.sync()?,
+            }
+        }
+        Ok(())
     }
 
     /// Writes rebuilt indexes of sealed segments. Those of the last segment stay open.

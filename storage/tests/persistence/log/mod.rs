@@ -11,6 +11,7 @@ mod fixture;
 mod flush;
 mod group;
 mod histories;
+mod journal;
 mod kafka;
 mod large_batches;
 mod lookup;

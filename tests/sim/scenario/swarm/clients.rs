@@ -12,7 +12,6 @@ use crate::invariants::jobs;
 use crate::nemesis::kinds::FaultKind;
 use crate::scenario::{COPIERS, Cluster, TOPICS, combined, partitions, tiering};
 use crate::world::World;
-use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 
 /// A topic whose records expire during the absence of a node.
 const EXPIRING: &str = "readings";
@@ -61,21 +60,19 @@ fn topics(plan: &Plan) -> impl Iterator<Item = &'static str> {
     TOPICS.iter().map(|topic| topic.0).chain(optional)
 }
 
-/// Transactions have to survive without this setting on the internal topics.
+/// Internal topics ignore write caching.
 async fn sync_checked_topics(client: &Client, plan: &Plan) {
-    let others: [(bool, &[&'static str]); 6] = [
+    let others: [(bool, &[&'static str]); 4] = [
         (plan.has(Schedules), &[reminders::SCHEDULE, reminders::TARGET]),
         (plan.has(ShareGroups) && plan.has(DeadLetters), &[share_group::DEAD_LETTERS]),
         (plan.has(ShareOptions), &[jobs::TOPICS[0], jobs::TOPICS[1], combined::plan::DEAD_LETTERS]),
-        (plan.has(ShareGroups) || plan.has(ShareOptions), &[SHARE_STATE_TOPIC]),
-        (plan.relies_on_groups(), &[OFFSETS_TOPIC]),
         (plan.has(TopicDeletion), &[restorer::TOPIC]),
     ];
     if plan.has(TopicDeletion) {
         admin::create(client, restorer::TOPIC, 1, -1, &[]).await;
     }
     for topic in topics(plan).chain(others.iter().filter(|it| it.0).flat_map(|it| it.1).copied()) {
-        command::perform(client, &format!("topic set {topic} flush.messages=1")).await;
+        command::perform(client, &format!("topic set {topic} drave.write.caching=false")).await;
     }
 }
 
@@ -106,7 +103,7 @@ fn start_quiet_topics(cluster: &mut Cluster, client: &Client, plan: &Plan) {
     ];
     for (topic, _) in topics.into_iter().filter(|(_, is_used)| *is_used) {
         let mut settings = topic.settings();
-        settings.extend(plan.has(TopicFsync).then_some(("flush.messages", "1")));
+        settings.extend(plan.has(TopicFsync).then_some(("drave.write.caching", "false")));
         // The nemesis leaves a stale replica of one partition with two.
         let (partitions, replicas) = if topic == QuietTopic::Unclean { (1, 2) } else { (3, -1) };
         cluster.world.complete(admin::create(client, topic.name(), partitions, replicas, &settings));

@@ -9,7 +9,6 @@ use crate::scenario::combined::plan::SHARE_SETTINGS;
 use crate::scenario::{balancing, damaged_files, schemas, tiering};
 use crate::setup::{Setup, WITHOUT_STREAMS};
 use Feature::*;
-use metadata::controller::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use storage::disk::fault::Rng;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +37,7 @@ pub enum Feature {
     Tiering,
     UnreliableStore,
     Schemas,
-    /// All machines lose power, and only some topics have `flush.messages=1`.
+    /// All machines lose power, and only some topics turn write caching off.
     TopicFsync,
     /// Queues and share groups with the options of `combined`.
     ShareOptions,
@@ -149,17 +148,9 @@ impl Plan {
         !self.faults.iter().any(|fault| matches!(fault, FaultKind::ClockStep | FaultKind::WrongDate))
     }
 
-    /// Whether clients check the progress of groups outside transactions.
-    pub fn relies_on_groups(&self) -> bool {
-        self.has(ConsumerGroups) || self.has(ShareGroups) || self.has(ShareOptions)
-    }
-
     pub fn promises(&self) -> Promises {
         let mut fragile_topics = vec![lossy::UNCLEAN, QuietTopic::Unclean.name()];
-        if self.has(TopicFsync) {
-            fragile_topics.extend([lossy::UNSYNCED, TRANSACTIONS_TOPIC]);
-            fragile_topics.extend((!self.relies_on_groups()).then_some(OFFSETS_TOPIC));
-        }
+        fragile_topics.extend(self.has(TopicFsync).then_some(lossy::UNSYNCED));
         Promises {
             survives_power_loss: self.has(Fsync) || self.faults.contains(&FaultKind::Blackout),
             keeps_log_starts: self.has(RecordDeletion),

@@ -14,8 +14,8 @@ use storage::checkpoint::{
     CheckpointError, CleanShutdown, MetaProperties, OffsetFile, Offsets, TOPIC_ID_FILE, read_topic_id,
 };
 use storage::dirs::{DirKind, PartitionName};
-use storage::disk::{Disk, RealDisk};
-use storage::log::{LogCheckpoint, check_partition_dir};
+use storage::disk::{Disk, RealDisk, is_damaged};
+use storage::log::{LogCheckpoint, ReplayedDir, check_partition_dir};
 use transport::wire::integrity::{CheckReport, CheckRow, CheckState};
 
 /// The bytes between two updates of the progress line.
@@ -73,8 +73,22 @@ pub fn check(
             report.rows.push(bad_file(&recovery_points, None));
         }
     }
-    check_partitions(dir, &names, &checkpoints, &mut report)?;
+    let replayed = read_journal(dir, &mut report.rows);
+    check_partitions(dir, &replayed, &names, &checkpoints, &mut report)?;
     Ok(report)
+}
+
+/// Adds a row if the journal is damaged or unreadable.
+fn read_journal(dir: &Path, rows: &mut Vec<CheckRow>) -> ReplayedDir {
+    let replayed = ReplayedDir::read(Arc::new(RealDisk), dir).unwrap_or_else(|error| {
+        let state = if is_damaged(&error) { CheckState::Damaged } else { CheckState::Unchecked };
+        rows.push(CheckRow::new(state, format!("the journal cannot be read: {error}")).at(dir));
+        ReplayedDir::unchanged(Arc::new(RealDisk))
+    });
+    if let Some(damage) = replayed.damage {
+        rows.push(CheckRow::new(CheckState::Damaged, format!("the journal is damaged: {damage}")).at(dir));
+    }
+    replayed
 }
 
 impl Checkpoints {
@@ -124,11 +138,13 @@ impl Checkpoints {
 
 fn check_partitions(
     dir: &Path,
+    replayed: &ReplayedDir,
     names: &BTreeSet<PartitionName>,
     checkpoints: &Checkpoints,
     report: &mut CheckReport,
 ) -> Result<(), CommandError> {
-    let files = names.iter().flat_map(|name| RealDisk.list(&dir.join(name.to_string())).unwrap_or_default());
+    let files =
+        names.iter().flat_map(|name| replayed.disk.list(&dir.join(name.to_string())).unwrap_or_default());
     let total: u64 = files.filter(|file| file.name.ends_with(".log")).map(|file| file.len).sum();
     let mut progress = Progress::without_hint();
     let (mut checked, mut shown) = (0, 0);
@@ -141,7 +157,7 @@ fn check_partitions(
         }
     };
     for name in names {
-        let rows = check_partition(&dir.join(name.to_string()), checkpoints.of(name), &mut count);
+        let rows = check_partition(replayed, &dir.join(name.to_string()), checkpoints.of(name), &mut count);
         report.checked_replicas += u64::from(rows.iter().all(|row| row.state != CheckState::Unchecked));
         report.rows.extend(rows.into_iter().map(|row| row.in_partition(name)));
     }
@@ -149,15 +165,24 @@ fn check_partitions(
     Ok(progress.end()?)
 }
 
-fn check_partition(path: &Path, start: LogCheckpoint, count: &mut dyn FnMut(u64)) -> Vec<CheckRow> {
+fn check_partition(
+    replayed: &ReplayedDir,
+    path: &Path,
+    start: LogCheckpoint,
+    count: &mut dyn FnMut(u64),
+) -> Vec<CheckRow> {
     let stored = start.log_start_offset..start.durable_end();
     if !path.is_dir() {
         let row = CheckRow::new(CheckState::Damaged, "the partition directory is missing".into()).at(path);
         return vec![CheckRow { offsets: Some(stored).filter(|stored| !stored.is_empty()), ..row }];
     }
     let outcome =
-        check_partition_dir(Arc::new(RealDisk), path, start, count).map_err(|error| error.to_string());
+        check_partition_dir(replayed.disk.clone(), path, start, count).map_err(|error| error.to_string());
     let mut rows = CheckRow::of_outcome(path, outcome, CheckState::Damaged);
+    if replayed.damage.is_none() && replayed.incomplete.contains(path) {
+        let why = "records are missing before those in the journal";
+        rows.push(CheckRow::new(CheckState::Damaged, why.into()).at(path));
+    }
     match read_topic_id(&RealDisk, path) {
         Ok(Some(_)) => {}
         // A crash has interrupted the creation of the partition.
@@ -173,4 +198,28 @@ fn bad_file(path: &Path, error: Option<CheckpointError>) -> CheckRow {
         matches!(&error, Some(CheckpointError::Io(error)) if error.kind() == ErrorKind::PermissionDenied);
     let state = if is_denied { CheckState::Unchecked } else { CheckState::Damaged };
     CheckRow::new(state, error.map_or("the file is missing".into(), |error| error.to_string())).at(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use storage::testing::CrashedDir;
+
+    #[test]
+    fn records_in_the_journal_are_not_missing_unless_it_is_damaged() {
+        let folder = tempfile::tempdir().unwrap();
+        let (dir, name) = (folder.path(), PartitionName { topic: "orders".into(), partition: 0 });
+        let crashed = CrashedDir::create(dir);
+        OffsetFile::HighWatermark.write(&RealDisk, dir, &Offsets::from([(name, 4)])).unwrap();
+        let findings = || {
+            let rows = check(dir, None, |_, _| Ok(vec![])).unwrap().rows.into_iter();
+            let of_logs = rows.filter(|row| !row.path.as_ref().unwrap().ends_with(MetaProperties::NAME));
+            Vec::from_iter(of_logs.map(|row| (row.offsets, row.detail)))
+        };
+        assert_eq!(findings(), []);
+        crashed.damage_journal();
+        let found = findings();
+        assert_eq!(found[0], (None, "the journal is damaged: record 1 is damaged or missing".into()));
+        assert_eq!(found[1].0, Some(2..4));
+    }
 }

@@ -303,7 +303,8 @@ mod tests {
     fn directory() -> (tempfile::TempDir, PartitionFiles) {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("00000000000000000010.log"), batch("abcdef", 10).bytes).unwrap();
-        let files = PartitionFiles::open(dir.path(), 0).unwrap();
+        let files =
+            PartitionFiles::open(std::sync::Arc::new(storage::disk::RealDisk), dir.path(), 0).unwrap();
         (dir, files)
     }
 

@@ -7,10 +7,11 @@ use client::NamedPartition;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 use storage::checkpoint::{OffsetFile, read_deletion_offsets, read_epochs, read_topic_id};
 use storage::dirs::{DirKind, PartitionName};
 use storage::disk::{Disk, RealDisk};
-use storage::log::stored_segments;
+use storage::log::{ReplayedDir, stored_segments};
 use uuid::Uuid;
 
 /// Topics of the cluster itself. Their records have no meaning in another one.
@@ -54,6 +55,11 @@ pub fn partitions(
         }
     }
     leave_out_earlier_topics(dir, &topics, &mut chosen, not_copied);
+    let replayed = ReplayedDir::read(Arc::new(RealDisk), dir).unwrap_or_else(|error| {
+        let why = format!("the last records may be missing, because the journal cannot be read: {error}");
+        chosen.keys().for_each(|place| not_copied.add(place, &why));
+        ReplayedDir::unchanged(Arc::new(RealDisk))
+    });
     let mut found = BTreeMap::new();
     for (place, name) in chosen {
         let start = starts.get(&PartitionName { topic: place.0.clone(), partition: place.1 });
@@ -62,7 +68,11 @@ pub fn partitions(
             let advice = "if they are in tiered storage, start the node and use drave topic copy";
             not_copied.add(&place, format!("offsets {start} to {} are not on this disk; {advice}", end - 1));
         }
-        match PartitionFiles::open(&path, start) {
+        if replayed.incomplete.contains(&path) {
+            not_copied
+                .add(&place, "the last records may be missing, because the journal or the log is damaged");
+        }
+        match PartitionFiles::open(replayed.disk.clone(), &path, start) {
             Ok(files) => drop(found.insert(place, files)),
             Err(why) => not_copied.add(&place, why),
         }
@@ -208,6 +218,7 @@ fn has_entry(dir: &Path, is_wanted: impl Fn(&str, bool) -> bool) -> bool {
 mod tests {
     use super::*;
     use storage::checkpoint::{write_deletion_offsets, write_topic_id};
+    use storage::testing::CrashedDir;
 
     /// The directories that are taken, of those with these names and topic ids.
     fn taken(dirs: &[(&str, u128)]) -> (Vec<NamedPartition>, Option<String>) {
@@ -220,6 +231,24 @@ mod tests {
         let mut not_copied = NotCopied::default();
         let found = partitions(folder.path(), &[], &mut not_copied).unwrap();
         (found.into_keys().collect(), not_copied.message())
+    }
+
+    #[test]
+    fn records_that_are_only_in_the_journal_are_imported() {
+        let folder = tempfile::tempdir().unwrap();
+        let crashed = CrashedDir::create(folder.path());
+        let import = || {
+            let mut not_copied = NotCopied::default();
+            let (_, files) = partitions(folder.path(), &[], &mut not_copied).unwrap().pop_first().unwrap();
+            let mut batches = files.batches();
+            let found = std::iter::from_fn(|| files.next_committed(&mut batches, 0).unwrap());
+            (Vec::from_iter(found.map(|batch| batch.header.base_offset)), not_copied.message())
+        };
+        assert_eq!(import(), (vec![0, 1, 2, 3], None));
+        crashed.damage_journal();
+        let (offsets, message) = import();
+        assert_eq!(offsets, [0, 1]);
+        assert!(message.unwrap().contains("orders-0 (the last records may be missing"));
     }
 
     #[test]

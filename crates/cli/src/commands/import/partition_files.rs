@@ -2,15 +2,15 @@
 
 use common::types::LeaderEpoch;
 use std::collections::{BTreeMap, VecDeque};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use storage::batch::{
     BatchBuilder, BatchError, BatchHeader, EndTxn, HEADER_LEN, Header, Outcome, Prepared, ProducerFields,
     RawBatch, TimestampType, records,
 };
 use storage::compress::{Codec, Compression};
-use storage::disk::RealDisk;
+use storage::disk::{Disk, File, Open, os_code};
 use storage::log::stored_segments;
 use thiserror::Error;
 
@@ -21,6 +21,7 @@ const MAX_BATCH_BYTES: usize = storage::batch::MAX_DECOMPRESSED_BYTES;
 /// The segments of a partition, and its transactions.
 #[derive(Debug)]
 pub(crate) struct PartitionFiles {
+    disk: Arc<dyn Disk>,
     /// In the order of their offsets.
     segments: Vec<PathBuf>,
     pub bytes: u64,
@@ -77,14 +78,15 @@ impl BatchTotals {
 
 impl PartitionFiles {
     /// Finds the segments, and reads the headers of their batches. All errors of this module are messages.
-    pub fn open(dir: &Path, start: i64) -> Result<PartitionFiles, String> {
-        let segments =
-            stored_segments(&RealDisk, dir).map_err(|error| format!("{}: {error}", dir.display()))?;
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, start: i64) -> Result<PartitionFiles, String> {
+        let segments = stored_segments(&*disk, dir).map_err(|error| format!("{}: {error}", dir.display()))?;
         let mut bytes = 0;
         for path in &segments {
-            bytes += path.metadata().map_err(|error| format!("{}: {error}", path.display()))?.len();
+            bytes +=
+                disk.open(path, Open::Read).and_then(|file| file.len()).map_err(|error| error.to_string())?;
         }
         let mut files = PartitionFiles {
+            disk,
             segments,
             bytes,
             start,
@@ -104,7 +106,7 @@ impl PartitionFiles {
     }
 
     fn read_segment(&mut self, path: PathBuf) -> Result<(), String> {
-        let mut batches = StoredBatches { segments: [path].into(), ..StoredBatches::default() };
+        let mut batches = self.batches_of(vec![path]);
         let mut end = 0;
         loop {
             let mut passed = vec![];
@@ -152,7 +154,17 @@ impl PartitionFiles {
 
     /// Reads the partition from its first batch on.
     pub fn batches(&self) -> StoredBatches {
-        StoredBatches { segments: self.segments.clone().into(), ..StoredBatches::default() }
+        self.batches_of(self.segments.clone())
+    }
+
+    fn batches_of(&self, segments: Vec<PathBuf>) -> StoredBatches {
+        StoredBatches {
+            disk: self.disk.clone(),
+            segments: segments.into(),
+            open: None,
+            damage: None,
+            is_cut: false,
+        }
     }
 
     /// The next batch with committed records at `from` or behind it.
@@ -176,8 +188,9 @@ impl PartitionFiles {
 }
 
 /// A position in the segments of a partition.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct StoredBatches {
+    disk: Arc<dyn Disk>,
     segments: VecDeque<PathBuf>,
     open: Option<OpenSegment>,
     /// The first place that could not be read. A crash can leave a part of a batch at the end.
@@ -189,9 +202,31 @@ pub(crate) struct StoredBatches {
 #[derive(Debug)]
 struct OpenSegment {
     path: PathBuf,
-    file: BufReader<File>,
+    file: BufReader<FileCursor>,
     /// The bytes behind the position.
     left: u64,
+}
+
+#[derive(Debug)]
+struct FileCursor {
+    file: Arc<dyn File>,
+    at: u64,
+}
+
+impl Read for FileCursor {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let len = self.file.read_at(buf, self.at)?;
+        self.at += len as u64;
+        Ok(len)
+    }
+}
+
+impl Seek for FileCursor {
+    fn seek(&mut self, to: SeekFrom) -> io::Result<u64> {
+        let SeekFrom::Current(bytes) = to else { return Err(io::ErrorKind::Unsupported.into()) };
+        self.at = self.at.saturating_add_signed(bytes);
+        Ok(self.at)
+    }
 }
 
 #[derive(Debug, Error)]
@@ -208,7 +243,7 @@ impl StoredBatches {
         loop {
             let Some(segment) = &mut self.open else {
                 let Some(path) = self.segments.pop_front() else { return Ok(None) };
-                self.open = Some(OpenSegment::new(path)?);
+                self.open = Some(OpenSegment::new(&*self.disk, path).map_err(|error| error.to_string())?);
                 continue;
             };
             let next = segment.next(is_wanted);
@@ -217,6 +252,8 @@ impl StoredBatches {
                 Ok(Some(Some(batch))) => return Ok(Some(batch)),
                 Ok(Some(None)) => {}
                 Ok(None) => self.open = None,
+                // The errors of the disk name the file.
+                Err(SegmentError::Io(error)) if os_code(&error).is_some() => return Err(error.to_string()),
                 Err(SegmentError::Io(error)) => return Err(format!("{path}: {error}")),
                 Err(SegmentError::Batch(BatchError::Magic(version @ 0..=1))) => {
                     return Err(format!(
@@ -239,10 +276,10 @@ impl StoredBatches {
 }
 
 impl OpenSegment {
-    fn new(path: PathBuf) -> Result<OpenSegment, String> {
-        let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
-        let (left, file) = opened.map_err(|error| format!("{}: {error}", path.display()))?;
-        Ok(OpenSegment { path, file: BufReader::with_capacity(READ_BYTES, file), left })
+    fn new(disk: &dyn Disk, path: PathBuf) -> io::Result<OpenSegment> {
+        let file = disk.open(&path, Open::Read)?;
+        let left = file.len()?;
+        Ok(OpenSegment { path, file: BufReader::with_capacity(READ_BYTES, FileCursor { file, at: 0 }), left })
     }
 
     /// `None` at the end; an inner `None` for a batch that is not wanted.
@@ -330,6 +367,7 @@ pub fn produced(batch: &RawBatch, from: i64, producer: ProducerFields) -> Result
 mod tests {
     use super::*;
     use storage::batch::ProducerFields;
+    use storage::disk::RealDisk;
 
     fn batch(value: &str, producer: Option<i64>, offset: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Compression::NONE);
@@ -353,7 +391,7 @@ mod tests {
 
     /// The committed records, and the damage.
     fn values(dir: &Path, start: i64) -> Result<(Vec<String>, Option<String>), String> {
-        let files = PartitionFiles::open(dir, start)?;
+        let files = PartitionFiles::open(Arc::new(RealDisk), dir, start)?;
         let mut batches = files.batches();
         let mut values = vec![];
         while let Some(stored) = files.next_committed(&mut batches, start)? {
@@ -390,7 +428,7 @@ mod tests {
         let expected = ["plain", "committed", "next of the first producer"];
         assert_eq!(values(dir, 0).unwrap(), (expected.map(String::from).into(), None));
         assert_eq!(values(dir, 2).unwrap().0, expected[1..], "deleted records stay deleted");
-        assert_eq!(PartitionFiles::open(dir, 0).unwrap().contents.undecided(), 1);
+        assert_eq!(PartitionFiles::open(Arc::new(RealDisk), dir, 0).unwrap().contents.undecided(), 1);
         let allocated = vec![0; 3 << 20];
         write(dir, "00000000000000000008.log", &[batch("last", None, 8), allocated]);
         let with_last = [&expected[..], &["last"]].concat();
@@ -428,7 +466,7 @@ mod tests {
         ];
         write(dir.path(), "00000000000000000000.log", &parts);
         assert_eq!(values(dir.path(), 0).unwrap().0, ["of another producer", "second"]);
-        let files = PartitionFiles::open(dir.path(), 0).unwrap();
+        let files = PartitionFiles::open(Arc::new(RealDisk), dir.path(), 0).unwrap();
         assert_eq!(files.contents.undecided(), 1);
         assert!(files.damage.unwrap().contains("is damaged"));
         // Behind a damaged length, the rest of the segment is unknown.
@@ -438,7 +476,7 @@ mod tests {
         let next = [batch("second", Some(1), 2), end(Outcome::Commit, 1, 3)];
         write(dir.path(), "00000000000000000002.log", &next);
         assert_eq!(values(dir.path(), 0).unwrap().0, ["second"]);
-        assert_eq!(PartitionFiles::open(dir.path(), 0).unwrap().contents.undecided(), 1);
+        assert_eq!(PartitionFiles::open(Arc::new(RealDisk), dir.path(), 0).unwrap().contents.undecided(), 1);
     }
 
     /// The ends of file names, with the batches in the files.

@@ -8,7 +8,7 @@ use config::METADATA_DIR;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 use storage::checkpoint::MetaProperties;
-use storage::dirs::{BOOT_FILE, LIFTED_GUARD, LOCK, RESTORE_GUARD};
+use storage::dirs::{LIFTED_GUARD, LOCK, RESTORE_GUARD};
 use storage::disk::{Disk, RealDisk};
 
 #[derive(Clone, Debug, Args)]
@@ -27,8 +27,6 @@ pub(crate) struct MarkArgs {
 enum DirectoryEvent {
     /// They come from a volume snapshot, or were overwritten in place, as by rsync
     Restored,
-    /// Their file system has failed or was mounted again without a reboot, so unsynced records may be missing
-    Remounted,
     /// This controller was restored, and the backup of another controller is lost for good
     ControllerLost,
     /// The metadata log was damaged, and the node is to continue without the changes that it cannot fetch again
@@ -51,7 +49,6 @@ impl MarkArgs {
         }
         let (name, effect) = match self.event {
             DirectoryEvent::Restored => (LOCK, "treats its data as a restored copy"),
-            DirectoryEvent::Remounted => (BOOT_FILE, "expects unsynced records to be missing"),
             DirectoryEvent::ControllerLost => (RESTORE_GUARD, "no longer waits for all controllers"),
             DirectoryEvent::MetadataLost => return give_up_metadata(&dirs, screen, self.yes),
         };

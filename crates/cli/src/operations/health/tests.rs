@@ -5,7 +5,6 @@ use super::*;
 use crate::terminal::layout::text_width;
 use client::scripted_broker::client_of;
 use client::{DescribedQuorum, QuorumMember};
-use common::types::ErrorCode;
 use config::HostPort;
 use kafka_protocol::messages::DescribeLogDirsResponse;
 use regex::{Captures, Regex};
@@ -281,12 +280,6 @@ fn log_dir() -> DescribedLogDir {
         full_in_ms: None,
         replicas: vec![],
     }
-}
-
-#[test]
-fn the_remedy_for_an_offline_disk_has_a_complete_command() {
-    let dir = DescribedLogDir { error: Some(ErrorCode::KafkaStorageError), ..log_dir() };
-    assert!(disk_problem(1, &dir).unwrap().remedy.ends_with("`drave node mark remounted '/data'`"));
 }
 
 #[test]

@@ -127,8 +127,10 @@ pub fn allow_blocking(input: &OwnedReadHalf, limit: Duration) -> bool {
     }
 }
 
-pub fn read_may_block(input: &OwnedReadHalf) -> bool {
-    matches!(input, OwnedReadHalf::Kernel(half) if kernel::read_may_block(half))
+pub fn forget_outdated_readiness(input: &OwnedReadHalf) {
+    if let OwnedReadHalf::Kernel(half) = input {
+        kernel::forget_outdated_readiness(half);
+    }
 }
 
 pub fn receive_blocking(input: &OwnedReadHalf, buffer: &mut BytesMut) -> io::Result<usize> {

@@ -95,9 +95,13 @@ pub fn allow_blocking(input: &OwnedReadHalf, limit: Duration) -> bool {
         && socket.set_nonblocking(false).is_ok()
 }
 
-/// Whether a read may wait after [`allow_blocking`]. The event loop's readiness can be outdated.
-pub fn read_may_block(input: &OwnedReadHalf) -> bool {
-    ioctl_fionread(input.as_ref()).unwrap_or(0) == 0
+/// After [`allow_blocking`], a read would wait if the event loop takes an empty socket for readable.
+pub fn forget_outdated_readiness(input: &OwnedReadHalf) {
+    let socket = input.as_ref();
+    let is_empty = || ioctl_fionread(socket) == Ok(0);
+    let _ = socket.try_io(Interest::READABLE, || {
+        if is_empty() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+    });
 }
 
 /// Receives into the spare capacity of `buffer`, without asking the event loop first. See [`allow_blocking`].

@@ -115,10 +115,6 @@ impl Driver {
         image.last_entry += 1;
     }
 
-    pub fn image(&self) -> Arc<MetadataImage> {
-        self.image.lock().unwrap().clone()
-    }
-
     pub fn send(&mut self, command: TransactionCommand) -> TicketId {
         self.tickets += 1;
         let ticket = self.tickets;

@@ -1,4 +1,3 @@
-mod continuity;
 mod deleted_topics;
 mod driver;
 mod end_txn;

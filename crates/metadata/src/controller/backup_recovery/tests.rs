@@ -114,6 +114,20 @@ fn a_last_leader_with_a_lost_tail_waits_for_an_eligible_replica() {
 }
 
 #[test]
+fn a_crashed_log_in_an_intact_directory_waits_for_an_eligible_replica() {
+    let mut world = cluster();
+    (1..=3).for_each(|id| _ = world.run(&format!("register {id}")));
+    let broker = BrokerId(3);
+    let broker_epoch = world.image.brokers.get(broker).unwrap().epoch;
+    let partitions = vec![TopicPartition { topic: world.topic("t").id, partition: 0 }];
+    world.decide(ReportCrashedLogs { broker, broker_epoch, partitions }).unwrap();
+    world.run("unfence 3");
+    assert_eq!(partition(&world).leader, None);
+    world.run("unfence 2");
+    assert_eq!(partition(&world).leader, Some(BrokerId(2)));
+}
+
+#[test]
 fn a_sole_replica_with_a_lost_tail_leads_after_reporting_its_log_end() {
     let mut world = World::default();
     world.run("form cluster");

@@ -1,11 +1,10 @@
 //! Sets of partitions that have changed.
 
-use common::types::{Mono, TopicPartition, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use common::types::TopicPartition;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::sync::{AtomicU8, Mutex};
-use tokio::sync::mpsc::UnboundedSender;
 
 /// The partitions that have changed since their reader last took the set. `K` is the reader's key for a partition.
 #[derive(Debug)]
@@ -41,8 +40,6 @@ const TASKS: usize = 5;
 #[derive(Debug, Default)]
 pub struct DirtyByTask {
     sets: [DirtyPartitions<TopicPartition>; TASKS],
-    /// By log directory: the receivers of the times at which `flush.ms` requires a sync.
-    deadlines: Mutex<BTreeMap<Uuid, UnboundedSender<(Mono, TopicPartition)>>>,
 }
 
 /// Marks one partition dirty for background tasks.
@@ -130,10 +127,6 @@ impl DirtyByTask {
     pub fn of(&self, task: BackgroundTask) -> &DirtyPartitions<TopicPartition> {
         &self.sets[task as usize]
     }
-
-    pub(crate) fn send_deadlines_to(&self, dir: Uuid, lane: UnboundedSender<(Mono, TopicPartition)>) {
-        self.deadlines.lock().insert(dir, lane);
-    }
 }
 
 impl DirtyMarker {
@@ -155,11 +148,6 @@ impl DirtyMarker {
         if !self.is_dirty(task) && self.marked.fetch_or(bit(task), Ordering::AcqRel) & bit(task) == 0 {
             self.sets.of(task).mark_dirty(self.partition);
         }
-    }
-
-    pub(crate) fn request_sync(&self, dir: Uuid, due: Mono) {
-        // Before log maintenance starts, its first round finds the deadline. After it has stopped, the log is closed.
-        let _ = self.sets.deadlines.lock().get(&dir).map(|lane| lane.send((due, self.partition)));
     }
 
     /// The task has taken its set. To be called before the task reads the partition: only then is the next change

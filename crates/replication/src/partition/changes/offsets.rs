@@ -16,7 +16,9 @@ pub struct PartitionOffsets {
     pub partition_epoch: PartitionEpoch,
     pub log_start: Offset,
     pub log_end: Offset,
-    /// This replica acknowledges all records below: the log end, or the synced end with `flush.messages=1`.
+    /// The records below count as replicated to this replica: the durable end, or with write caching the log end.
+    pub promised_end: Offset,
+    /// A leader acknowledges the records below under `acks=1`: the log end, or the durable end with `flush.messages=1`.
     pub acknowledged_end: Offset,
     pub high_watermark: Offset,
     /// No open transaction begins below.
@@ -25,6 +27,8 @@ pub struct PartitionOffsets {
     pub low_watermark: Offset,
     /// The ISR has at least `min.insync.replicas` members, as acks=all requires.
     pub is_in_sync: bool,
+    /// This leader has asked for a successor, because its disk hangs. The same disk may keep it from learning of one.
+    pub has_handed_over: bool,
 }
 
 /// An offset that a request can wait for. The first two never decrease within a leader epoch.

@@ -35,7 +35,8 @@ pub struct Interest {
     pub appended: bool,
     /// Committed or deleted records.
     pub committed: bool,
-    /// Marks the partition dirty after any other change, without waking the subscriber.
+    /// Marks the partition dirty after any other change, without waking the subscriber. A follower is woken once
+    /// records that it had appended before may be confirmed.
     pub other: bool,
     /// The subscription ends with the first published change that wakes the subscriber.
     pub once: bool,
@@ -76,6 +77,8 @@ pub struct OffsetWait {
     key: Option<WaiterKey>,
     /// From then on, the wait is only for the leader's own log.
     confirmation: Option<Pin<Box<OwnedNotified>>>,
+    /// A producer can repeat its request at another leader.
+    is_of_producer: bool,
 }
 
 impl Interest {
@@ -107,6 +110,10 @@ impl Interest {
             |offsets: &PartitionOffsets| (offsets.log_start, offsets.high_watermark, offsets.last_stable);
         role(before) != role(after)
             || self.appended && before.log_end != after.log_end
+            || self.other
+                && after.follows
+                && before.promised_end < after.promised_end
+                && before.log_end == after.log_end
             || self.committed && committed(before) != committed(after)
     }
 }
@@ -136,7 +143,8 @@ impl PublishedOffsets {
             }
             !(is_woken && interest.once)
         });
-        let same_leader = (before.leads, before.leader_epoch) == (offsets.leads, offsets.leader_epoch);
+        let leadership = |it: PartitionOffsets| (it.leads, it.leader_epoch, it.has_handed_over);
+        let same_leader = leadership(before) == leadership(offsets);
         for awaited in AwaitedOffset::ALL {
             let reached = if same_leader { offsets.get(awaited) } else { Offset::MAX };
             let waiters = &mut inner.waiters[awaited as usize];
@@ -178,7 +186,15 @@ impl PublishedOffsets {
         target: Offset,
         epoch: LeaderEpoch,
     ) -> OffsetWait {
-        OffsetWait { published: self, awaited, target, epoch, key: None, confirmation: None }
+        OffsetWait {
+            published: self,
+            awaited,
+            target,
+            epoch,
+            key: None,
+            confirmation: None,
+            is_of_producer: false,
+        }
     }
 
     /// Waits until all records below `end` are committed, within the leader epoch `epoch`.
@@ -192,7 +208,7 @@ impl PublishedOffsets {
         confirmation: OwnedNotified,
         (end, epoch): (Offset, LeaderEpoch),
     ) -> OffsetWait {
-        let mut wait = self.wait_for_commit(end, epoch);
+        let mut wait = self.wait_for_commit(end, epoch).of_producer();
         wait.confirmation = Some(Box::pin(confirmation));
         wait
     }
@@ -210,12 +226,21 @@ impl Inner {
     }
 }
 
+impl OffsetWait {
+    /// Also ends the wait if the leader [has handed over](PartitionOffsets::has_handed_over).
+    pub(in crate::partition) fn of_producer(mut self) -> OffsetWait {
+        self.is_of_producer = true;
+        self
+    }
+}
+
 impl Future for OffsetWait {
     type Output = Result<(), ErrorCode>;
 
     /// Checks the offsets and adds the waiter under the same lock, so that no change is missed.
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let OffsetWait { published, awaited, target, epoch, key, confirmation } = self.get_mut();
+        let OffsetWait { published, awaited, target, epoch, key, confirmation, is_of_producer } =
+            self.get_mut();
         let is_confirmed = confirmation.take_if(|notified| notified.as_mut().poll(cx).is_ready()).is_some();
         let mut inner = published.inner.lock();
         if is_confirmed {
@@ -225,6 +250,9 @@ impl Future for OffsetWait {
         if let Some(outcome) = inner.offsets.outcome(*awaited, *target, *epoch) {
             *key = None;
             return Poll::Ready(outcome);
+        }
+        if *is_of_producer && inner.offsets.has_handed_over {
+            return Poll::Ready(Err(ErrorCode::NotLeaderOrFollower));
         }
         let key = *key.get_or_insert_with(|| WaiterKey { target: *target, id: inner.next_id() });
         inner.waiters[*awaited as usize].insert(key, cx.waker().clone());

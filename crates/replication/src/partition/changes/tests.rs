@@ -17,11 +17,13 @@ fn offsets(epoch: i32, high_watermark: Offset) -> PartitionOffsets {
         partition_epoch: PartitionEpoch(0),
         log_start: 0,
         log_end: 100,
+        promised_end: 100,
         acknowledged_end: 100,
         high_watermark,
         last_stable: high_watermark,
         low_watermark: 0,
         is_in_sync: true,
+        has_handed_over: false,
     }
 }
 

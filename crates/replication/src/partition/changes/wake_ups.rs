@@ -1,6 +1,7 @@
 //! Wake-ups that wait until a lock is released.
 
 use super::ChangeNotifier;
+use crate::partition::committer::Committer;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::task::Waker;
@@ -8,26 +9,35 @@ use std::task::Waker;
 /// Bounds the search for duplicates, which only cost time.
 const COMPARED: usize = 16;
 
-/// The readers and waiters that a change concerns. They are woken when this is dropped. The streams of two followers
-/// take no allocation.
+/// The readers and waiters that a change concerns. They are woken when this is dropped. The committer and the
+/// streams of two followers take no allocation.
 #[derive(Debug, Default)]
-pub struct WakeUps(SmallVec<[WakeUp; 2]>);
+pub struct WakeUps(SmallVec<[WakeUp; 3]>);
 
 #[derive(Debug)]
 pub(super) enum WakeUp {
     Reader(Arc<ChangeNotifier>),
     Waiter(Waker),
+    Committer(Arc<Committer>),
 }
 
 impl WakeUp {
     fn is_same_reader(&self, other: &WakeUp) -> bool {
-        matches!((self, other), (WakeUp::Reader(a), WakeUp::Reader(b)) if Arc::ptr_eq(a, b))
+        match (self, other) {
+            (WakeUp::Reader(a), WakeUp::Reader(b)) => Arc::ptr_eq(a, b),
+            (WakeUp::Committer(a), WakeUp::Committer(b)) => Arc::ptr_eq(a, b),
+            _ => false,
+        }
     }
 }
 
 impl WakeUps {
     pub(super) fn push(&mut self, wake_up: WakeUp) {
         self.0.push(wake_up);
+    }
+
+    pub(in crate::partition) fn add_committer(&mut self, committer: Arc<Committer>) {
+        self.0.push(WakeUp::Committer(committer));
     }
 
     /// Adds those of another partition, so that a reader of both finds both changes at once.
@@ -51,6 +61,7 @@ impl Drop for WakeUps {
             match wake_up {
                 WakeUp::Reader(reader) => reader.wake(),
                 WakeUp::Waiter(waker) => waker.wake_by_ref(),
+                WakeUp::Committer(committer) => committer.wake(),
             }
         }
     }

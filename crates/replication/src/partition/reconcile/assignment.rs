@@ -2,6 +2,7 @@
 
 use crate::partition::state::Assignment;
 use common::mirror::{MirrorState, PartitionMirror};
+use common::types::BrokerId;
 use metadata::image::{BrokerRegistration, Brokers, PartitionImage, ReplicaPlacement, TopicImage};
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ pub(super) fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers
         let broker = brokers.get(replica.broker).filter(is_able)?;
         broker.can_use(replica.directory).then_some((broker.id, broker.epoch))
     };
+    let is_stopping = |id: &BrokerId| brokers.get(*id).is_some_and(|broker| broker.shutting_down);
     let link = topic.mirror.as_ref().map(|link| (link.state, link.partition(partition.index)));
     // A restore appends batches at their own offsets, as a mirror does.
     let load = topic.is_loading().then(|| (MirrorState::Following, PartitionMirror::default()));
@@ -26,6 +28,7 @@ pub(super) fn assignment(topic: &TopicImage, partition: &PartitionImage, brokers
         first_copies: partition.first_copies().collect(),
         elr: partition.elr.clone(),
         epochs: partition.replicas.iter().filter_map(able).collect(),
+        stopping: partition.replica_brokers().filter(is_stopping).collect(),
         restored_in: topic.restored_in(partition.index),
         blank: partition.blank.clone(),
         missed_commits: topic.missed_commits.clone(),

@@ -5,7 +5,7 @@ use crate::partition::replica::{BackupCopy, ReplicaSettings, target_rules};
 use crate::partition::table::PartitionTable;
 use common::timing::TargetRules;
 use common::types::{Mono, TopicPartition};
-use config::{BrokerConfig, Overrides, TopicConfig, schedule_target, stays_on_disk};
+use config::{BrokerConfig, Overrides, TopicConfig, is_coordinator_topic, schedule_target, stays_on_disk};
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, ResourceKind, TopicsDelta};
 use std::collections::{BTreeSet, HashMap};
@@ -13,7 +13,8 @@ use std::sync::Arc;
 use storage::sync::Mutex;
 
 /// Keys that decide what an acknowledgement guarantees.
-const DURABILITY_KEYS: [&str; 2] = ["min.insync.replicas", "log.flush.interval.messages"];
+const DURABILITY_KEYS: [&str; 3] =
+    ["min.insync.replicas", "log.flush.interval.messages", "drave.write.caching"];
 
 /// The broker's effective configuration and the topics' overrides, as of the last image.
 pub(super) struct TopicSettings {
@@ -51,6 +52,14 @@ impl TopicSettings {
     }
 
     pub fn settings(&self, topic: &str) -> SharedSettings {
+        let settings = self.configured(topic);
+        if settings.caches_writes && (is_coordinator_topic(topic) || stays_on_disk(topic)) {
+            return Arc::new(ReplicaSettings { caches_writes: false, ..ReplicaSettings::clone(&settings) });
+        }
+        settings
+    }
+
+    fn configured(&self, topic: &str) -> SharedSettings {
         let own = |image: &MetadataImage| image.configs.of(&ConfigResource::topic(topic)).cloned();
         let Some((image, own)) = self.image.as_deref().and_then(|image| Some((image, own(image)?))) else {
             return self.defaults.clone();
@@ -91,7 +100,10 @@ impl TopicSettings {
             }
         }
         // Deleted topics keep their last settings, such as `file.delete.delay.ms`.
-        for replica in replicas.iter().filter(|replica| image.topics.by_id(replica.id().topic).is_some()) {
+        replicas.retain(|replica| image.topics.by_id(replica.id().topic).is_some());
+        let caching = replicas.iter().filter(|replica| self.settings(replica.topic()).caches_writes);
+        table.synced_logs().add_caching(caching.map(|replica| replica.id().topic));
+        for replica in replicas {
             replica.configure(self.settings(replica.topic()));
             self.stricter.push(replica.id());
         }
@@ -207,7 +219,7 @@ mod tests {
             );
             let effective = effective(&fixed, &all, &own).expect("the durability keys agree with the file");
             let settings = settings(&effective, &Overrides::new());
-            assert_eq!((settings.min_insync, settings.requires_sync), (2, true));
+            assert_eq!((settings.min_insync, settings.syncs_every_acknowledgement), (2, true));
         }
     }
 }

@@ -40,12 +40,20 @@ pub(super) struct CheckpointedOffsets {
     pub written_end: Option<Offset>,
 }
 
+/// The writes that are known to have outlasted the last process.
+pub(super) enum Crash {
+    /// All since the logs were last recovered.
+    KeptAllWrites,
+    /// The confirmed writes, except in these topics.
+    KeptSyncedWrites { caching: BTreeSet<Uuid> },
+}
+
 #[derive(Default)]
 struct Checkpoints {
     /// Broker epoch of the last clean shutdown, if the directory was not used since.
     clean_epoch: Option<BrokerEpoch>,
-    /// No write was lost since the logs were last recovered.
-    has_all_writes: bool,
+    /// `None` if any log may have lost its end, unless the shutdown was clean.
+    crash: Option<Crash>,
     recovery_points: Offsets,
     high_watermarks: Offsets,
     log_starts: Offsets,
@@ -88,8 +96,12 @@ impl DiskInventory {
         self.checkpoints.get(&dir.id())?.clean_epoch
     }
 
-    pub(crate) fn note_all_writes_kept(&mut self, dir: &DirHandle) {
-        self.checkpoints.entry(dir.id()).or_default().has_all_writes = true;
+    pub(super) fn note_crash(&mut self, dir: &DirHandle, crash: Crash) {
+        self.checkpoints.entry(dir.id()).or_default().crash = Some(crash);
+    }
+
+    pub(super) fn crash(&self, dir: &DirHandle) -> Option<&Crash> {
+        self.checkpoints.get(&dir.id()).filter(|found| found.clean_epoch.is_none())?.crash.as_ref()
     }
 
     pub fn checkpointed(&self, dir: &DirHandle, name: &PartitionName) -> CheckpointedOffsets {
@@ -104,7 +116,8 @@ impl DiskInventory {
             compacted_end: offset(&checkpoints.compacted_ends),
         };
         let clean = checkpoints.clean_epoch.is_some();
-        let written_end = (checkpoints.has_all_writes && !clean).then_some(marked.high_watermark);
+        let written_end =
+            matches!(self.crash(dir), Some(Crash::KeptAllWrites)).then_some(marked.high_watermark);
         CheckpointedOffsets { marked, clean, written_end }
     }
 
@@ -160,7 +173,7 @@ fn read_checkpoints(dir: &DirHandle, table: &PartitionTable) -> Checkpoints {
     let offsets =
         |file: OffsetFile| or_default(dir, cached.lock().read(dir, file).map_err(CheckpointError::Io));
     Checkpoints {
-        has_all_writes: false,
+        crash: None,
         recovery_points: offsets(OffsetFile::RecoveryPoint),
         high_watermarks: offsets(OffsetFile::HighWatermark),
         log_starts: offsets(OffsetFile::LogStart),

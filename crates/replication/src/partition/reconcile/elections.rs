@@ -9,8 +9,8 @@ use metadata::controller::{ElectionWait, ReportedLog, wants_log_ends};
 use metadata::image::TopicsDelta;
 use std::time::Duration;
 
-/// How long the last leader waits for absent replicas.
-const ABSENT_REPLICA_WAIT: Duration = Duration::from_secs(10);
+/// How long the last leader waits for absent replicas. With the start of the quorum, writes resume within 15 s.
+const ABSENT_REPLICA_WAIT: Duration = Duration::from_secs(8);
 /// Delays the reports that only an unclean election can use, so that an ordinary restart causes none.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 /// How long an unclean election waits for the reports of other replicas once this one is available.

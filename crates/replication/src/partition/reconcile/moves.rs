@@ -28,7 +28,7 @@ impl Reconciler {
         if !old.is_online() {
             return false;
         }
-        if let Err(error) = replica.switch_dir(running.to.clone(), copy, now) {
+        if let Err(error) = replica.switch_dir(self.parts.table.committer(&running.to), copy, now) {
             tracing::error!(partition = %replica.name(), %error, "log could not switch to its copy; reopening it in the new directory");
             return false;
         }

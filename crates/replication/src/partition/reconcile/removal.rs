@@ -116,6 +116,10 @@ impl Reconciler {
         let fate = Fate::of(removal, replica.delete_delay());
         let target =
             RenamedDir::new(&replica.dir(), &replica.partition_name(), Some(replica.id().topic), fate);
+        if removal == Removal::Unknown {
+            // The journal does not keep the entries of a retired log. The replica handles a failure.
+            _ = replica.sync();
+        }
         let renamed = replica.retire(&target.path);
         self.check_renamed(target, renamed)
     }

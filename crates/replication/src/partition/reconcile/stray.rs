@@ -9,7 +9,6 @@
 
 use super::disk_inventory::FoundPartition;
 use super::missing::has_log;
-use super::process_crash::unmark_recovered;
 use super::removal::RemovedPartition;
 use super::{LogToOpen, Reconciler};
 use crate::partition::checkpoint;
@@ -138,7 +137,7 @@ impl Reconciler {
     /// Adds the rows of the checkpoints first. Without a log, the next start ignores them.
     fn return_to(&self, dir: &DirHandle, returning: &[ReturningLog]) -> io::Result<()> {
         // A log that became stray at startup has not been recovered, and may end below its high watermark.
-        unmark_recovered(dir)?;
+        dir.unmark_recovered()?;
         let logs: Vec<&OfflinePartition> = returning.iter().map(|log| &log.offline).collect();
         self.with_free_descriptors(|| checkpoint::add_rows(&self.parts.table, dir, &logs))?;
         let place = |log: &ReturningLog| dir.path().join(log.offline.name.to_string());

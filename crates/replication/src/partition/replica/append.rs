@@ -5,21 +5,16 @@ use super::{Inner, ProduceRequestId, Replica, ReplicaSettings, UnsentAppends, Ve
 use crate::partition::changes::{AwaitedOffset, LeaderCertainty, OffsetWait, PublishedOffsets, WakeUps};
 use bytes::Bytes;
 use common::metrics::TopicCount;
-use common::seam::{self, Clock};
+use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, Wall};
 use smallvec::SmallVec;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use storage::batch::{BatchHeader, Prepared, TimestampType};
-use storage::disk::WritePriority;
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use transport::wire::deduplication::StoredMessage;
-
-/// The balancer's copies reach the disk in small steps. Larger bursts of write-back stall the appends of other logs.
-/// A saturated disk is busy anyway, and its rounds would pause for each of these fsyncs.
-const MAX_UNSYNCED_COPY_BYTES: u64 = 1 << 20;
 
 /// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -364,8 +359,6 @@ impl Replica {
             }
         }
         self.log_changed(&mut inner);
-        // Also for a duplicate: the sync that its first attempt waited for may have failed.
-        self.flush_if_due(&inner);
         (written, inner.unlock())
     }
 
@@ -378,6 +371,9 @@ impl Replica {
         now: Now,
     ) -> Result<LeaderEpoch, AppendRejected> {
         let epoch = inner.check_append(terms.required_epoch, terms.acks)?;
+        if terms.origin == AppendOrigin::Client && inner.state.has_handed_over() {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
         let (partition, leadership) = ((&**self.topic(), self.id), (epoch, inner.elected));
         self.refused().check_order(
             partition,
@@ -407,20 +403,6 @@ impl Replica {
         }
     }
 
-    pub(super) fn flush_if_due(self: &Arc<Self>, inner: &Inner) {
-        let flush_messages = self.settings.load().flush_messages;
-        let unsynced = inner.log.log_end_offset() - inner.log.synced_end_offset();
-        let has_copied_much = || {
-            self.is_balancer_copy()
-                && inner.durability.unsynced_bytes() >= MAX_UNSYNCED_COPY_BYTES
-                && !self.dir.load().space().write_back().is_rationed(WritePriority::Producer)
-        };
-        if (unsynced >= flush_messages || has_copied_much()) && self.request_flush() {
-            let replica = self.clone();
-            seam::blocking(move || replica.flush());
-        }
-    }
-
     /// The rest of the wait until all records below `end` are acknowledged. `None` without one.
     fn pending(&self, acks: Acks, end: Offset, epoch: LeaderEpoch) -> Option<OffsetWait> {
         let awaited = match acks {
@@ -430,7 +412,7 @@ impl Replica {
         };
         let offsets = self.published_offsets();
         let is_reached = offsets.leads && offsets.leader_epoch == epoch && offsets.get(awaited) >= end;
-        (!is_reached).then(|| self.published.clone().wait_for(awaited, end, epoch))
+        (!is_reached).then(|| self.published.clone().wait_for(awaited, end, epoch).of_producer())
     }
 
     pub(super) fn rejection(&self, inner: &mut Inner, error: AppendError) -> AppendRejected {

@@ -4,13 +4,12 @@
 //! delayed response could otherwise truncate acknowledged records, or leave a gap.
 
 use super::{Inner, Replica};
+use crate::partition::changes::WakeUps;
 use bytes::Bytes;
 use common::metrics::TopicCount;
-use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
 use metadata::change::LogEnd;
 use std::ops::Range;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// The leader's offsets in a fetch response.
@@ -31,6 +30,8 @@ pub struct FetchPosition {
     pub log_start: Offset,
     /// The records below `offset` may be acknowledged. A fetch at `offset` acknowledges them, and must wait for this.
     pub may_acknowledge: bool,
+    /// A stream may acknowledge the records below this offset meanwhile.
+    pub promised_end: Offset,
     /// The checkpoint has the log start.
     pub is_log_start_checkpointed: bool,
 }
@@ -72,6 +73,7 @@ impl Replica {
             last_epoch,
             log_start: log_start.min(written),
             may_acknowledge,
+            promised_end: extent.promised_end,
             is_log_start_checkpointed,
         })
     }
@@ -108,11 +110,23 @@ impl Replica {
     /// Appends the leader's batches unchanged, and applies its offsets. Returns the log end. Fails with
     /// POSITION_OUT_OF_RANGE if the log has to be copied again.
     pub(crate) fn append_fetched(
-        self: &Arc<Self>,
+        &self,
         fetched_at: FetchedAt,
         records: &Bytes,
         leader: LeaderOffsets,
         now: Now,
+    ) -> Result<Offset, ErrorCode> {
+        self.append_streamed(fetched_at, records, leader, now, &mut WakeUps::default())
+    }
+
+    /// Like [`Replica::append_fetched`], but leaves it to the caller to wake the committer.
+    pub(crate) fn append_streamed(
+        &self,
+        fetched_at: FetchedAt,
+        records: &Bytes,
+        leader: LeaderOffsets,
+        now: Now,
+        wake_ups: &mut WakeUps,
     ) -> Result<Offset, ErrorCode> {
         self.check_dir()?;
         let mut inner = self.inner.lock();
@@ -142,12 +156,12 @@ impl Replica {
         }
         let (is_blank, log_end) = (inner.state.is_blank(), inner.log.log_end_offset());
         inner.durability.note_copy(is_blank, log_end >= leader.high_watermark, log_end);
-        self.apply_leader_offsets(&mut inner, fetched_at.epoch, leader)?;
-        // With `flush.messages=1` the fetcher syncs many logs at once before its next request.
-        if !self.settings.load().requires_sync {
-            self.flush_if_due(&inner);
+        if is_blank {
+            self.request_commit_if_due(&mut inner, &self.settings.load());
         }
-        Ok(inner.log.log_end_offset())
+        self.apply_leader_offsets(&mut inner, fetched_at.epoch, leader)?;
+        wake_ups.merge(inner.unlock());
+        Ok(log_end)
     }
 
     /// An unfinished copy of a compacted log lacks values whose replacements it has yet to fetch. After an unclean
@@ -194,32 +208,11 @@ impl Replica {
         let is_damaged = inner.log.epochs().epoch_at(start) != Some(epoch);
         (is_damaged && start >= inner.state.high_watermark()).then(|| start..inner.log.log_end_offset())
     }
-
-    /// Begins the sync that a blank replica needs before it joins the ISR. False if it needs none, or syncs all
-    /// records anyway.
-    pub(crate) fn begin_sync_of_copy(self: &Arc<Self>) -> bool {
-        let is_needed = !self.settings.load().requires_sync && self.inner.lock().has_unsynced_copy();
-        if is_needed && self.request_flush() {
-            let replica = self.clone();
-            seam::blocking(move || replica.flush());
-        }
-        is_needed
-    }
-
-    /// Makes all records durable, so that the next fetch may acknowledge them. Blocks.
-    pub fn sync(&self) -> Result<(), ErrorCode> {
-        self.sync_once().map_err(|error| {
-            self.sync_failed(&error);
-            ErrorCode::KafkaStorageError
-        })?;
-        // The mover gets the same error, and handles it.
-        self.complete_copy().map(drop).map_err(|_| ErrorCode::KafkaStorageError)
-    }
 }
 
 impl Inner {
-    fn has_unsynced_copy(&self) -> bool {
-        self.state.is_blank() && self.log.synced_end_offset() < self.durability.copied_end()
+    pub(super) fn has_unsynced_copy(&self) -> bool {
+        self.state.is_blank() && self.log.durable_end_offset() < self.durability.copied_end()
     }
 
     /// Whether the records below `end` lack some that compaction has removed because of later ones.

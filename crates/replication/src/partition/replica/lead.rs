@@ -11,6 +11,7 @@ use common::metrics::TopicCount;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch};
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use storage::log::LogRead;
 
 /// A follower's read.
@@ -75,8 +76,28 @@ impl Replica {
         if !inner.state.leads() {
             return None;
         }
+        let commits = inner.committer.report();
+        let limits = limits.with_commit_time(commits.last_wait.max(commits.current_wait));
         let moved = inner.state.isr_tick(now, limits);
         self.publish_moved(&mut inner, moved)
+    }
+
+    /// For how long the commits of its directory have made no progress.
+    pub(crate) fn commit_stall(&self) -> Duration {
+        self.inner.lock().committer.report().stall
+    }
+
+    /// See [`State::waits_only_for_own_disk`](crate::partition::state::State::waits_only_for_own_disk).
+    pub(crate) fn waits_only_for_own_disk(&self) -> bool {
+        self.inner.lock().state.waits_only_for_own_disk()
+    }
+
+    /// The controller was asked for another leader when the replica had these offsets. Sends producers away until then,
+    /// or until the disk responds.
+    pub(crate) fn note_handover(&self, seen: &PartitionOffsets) {
+        let mut inner = self.inner.lock();
+        inner.state.note_handover(seen.leader_epoch, seen.promised_end);
+        self.publish(&mut inner, false);
     }
 
     /// The replicas that have left or joined the ISR since the last call.
@@ -396,7 +417,7 @@ mod tests {
             isr: vec![BrokerId(1), BrokerId(2)],
             elr: vec![],
             brokers: DecidedPartition::unfenced([1, 2, 3]),
-            flush: false,
+            caches_writes: false,
         }
     }
 }

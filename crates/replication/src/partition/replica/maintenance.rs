@@ -3,19 +3,19 @@
 
 use super::deletion::{DeletionReason, LogDeletion};
 use super::{Inner, PinRequest, Replica};
-use crate::partition::changes::BackgroundTask;
-use crate::partition::durability::{MAX_UNSYNCED_AGE, MAX_UNSYNCED_BYTES, UncheckpointedProgress};
+use crate::partition::changes::{BackgroundTask, WakeUps};
+use crate::partition::durability::{CommitStage, MAX_UNSYNCED_BYTES, UncheckpointedProgress};
 use crate::partition::state::Lifecycle;
 use common::metrics::LOG_FLUSHES;
-use common::seam;
-use common::types::{BrokerId, ErrorCode, LeaderEpoch, Mono, Now, Offset, Wall, millis};
+use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Offset, Wall};
 use config::is_coordinator_topic;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use storage::disk::{DiskErrorKind, DiskShare, WritePriority, classify_error};
 use storage::log::{
-    Compactable, CompactionLimits, CompactionRules, LogError, LogView, ReadError, SegmentRewrite, Unsynced,
+    Compactable, CompactionLimits, CompactionRules, LogCommit, LogError, LogView, ReadError, SegmentRewrite,
+    Synced,
 };
 use storage::producers::ProducerState;
 use tiered::{LogCut, PinnedLog};
@@ -42,14 +42,63 @@ impl Replica {
         }
     }
 
-    /// Requests a flush. Returns true if the caller must run [`Replica::flush`] on a thread that may block.
-    pub(in crate::partition) fn request_flush(&self) -> bool {
-        self.flusher.request()
+    /// The records that the journal can take. `None` if the log has to be synced in place.
+    pub(in crate::partition) fn begin_commit(&self) -> Option<LogCommit> {
+        self.inner.lock().log.begin_commit()
     }
 
-    /// Syncs until no request is left. One fsync covers all earlier appends. Blocks.
-    pub fn flush(&self) {
-        self.flusher.run(|| self.sync_once().unwrap_or_else(|error| self.sync_failed(&error)));
+    /// The journal has `commit`. Queues the log again if it has grown meanwhile.
+    pub(in crate::partition) fn end_commit(&self, commit: &LogCommit) -> WakeUps {
+        let mut inner = self.inner.lock();
+        inner.log.end_commit(commit);
+        inner.durability.commit = CommitStage::None;
+        self.log_changed(&mut inner);
+        inner.unlock()
+    }
+
+    /// Blocks.
+    pub(in crate::partition) fn commit_in_place(&self, joins_journal: bool) -> WakeUps {
+        let synced = self.sync_files(joins_journal);
+        let mut inner = self.inner.lock();
+        inner.durability.commit = if synced.is_ok() { CommitStage::None } else { CommitStage::Failed };
+        match synced {
+            Ok(synced) => self.note_synced(&mut inner, synced),
+            Err(error) => {
+                drop(inner);
+                self.sync_failed(&error);
+                return WakeUps::default();
+            }
+        }
+        inner.unlock()
+    }
+
+    /// Syncs the log in place, which advances its recovery point. Blocks.
+    pub fn sync(&self) -> Result<(), ErrorCode> {
+        self.sync_once().map_err(|error| {
+            self.sync_failed(&error);
+            ErrorCode::KafkaStorageError
+        })
+    }
+
+    /// Like [`Replica::sync`], unless the records below `end` are synced.
+    pub(in crate::partition) fn sync_to(&self, end: Offset) -> Result<(), ErrorCode> {
+        if self.reader.view().synced_end_offset >= end { Ok(()) } else { self.sync() }
+    }
+
+    /// Whether recovery has found records that may be committed, or in the journal, and are only in the page cache.
+    pub(in crate::partition) fn needs_sync_before_serving(&self) -> bool {
+        let log = &self.inner.lock().log;
+        log.synced_end_offset() < log.log_end_offset()
+            && (!self.settings.load().caches_writes || log.uses_journal())
+    }
+
+    /// See [`storage::log::LogWriter::was_found_faulty`].
+    pub(in crate::partition) fn was_found_faulty(&self) -> bool {
+        self.inner.lock().log.was_found_faulty()
+    }
+
+    pub(in crate::partition) fn is_retired(&self) -> bool {
+        self.inner.lock().state.lifecycle() == Lifecycle::Retired
     }
 
     /// Handles a failed sync. The files of a retired log may be deleted already. After a lack of file descriptors, log
@@ -78,22 +127,32 @@ impl Replica {
     }
 
     pub(super) fn sync_once(&self) -> Result<(), LogError> {
-        let (Some(unsynced), bytes) = self.take_unsynced()? else { return Ok(()) };
-        let begun = Instant::now();
-        let synced = unsynced.sync()?;
-        LOG_FLUSHES.record(begun.elapsed());
-        let mut inner = self.inner.lock();
-        inner.log.synced(synced);
-        inner.durability.synced(bytes);
-        self.log_changed(&mut inner);
+        let synced = self.sync_files(false)?;
+        self.note_synced(&mut self.inner.lock(), synced);
         Ok(())
     }
 
-    /// The part of the log to sync, and its size in bytes.
-    fn take_unsynced(&self) -> Result<(Option<Unsynced>, u64), LogError> {
+    /// Returns the proof, unless there was nothing to sync, and the number of bytes. Blocks, but not under the lock.
+    fn sync_files(&self, joins_journal: bool) -> Result<(Option<Synced>, u64), LogError> {
         let mut inner = self.inner.lock();
+        if joins_journal && !inner.state.has_resigned() {
+            inner.log.join_journal();
+        }
         let bytes = inner.durability.begin_sync();
-        Ok((inner.log.unsynced()?, bytes))
+        let Some(unsynced) = inner.log.unsynced()? else { return Ok((None, bytes)) };
+        drop(inner);
+        let begun = Instant::now();
+        let synced = unsynced.sync()?;
+        LOG_FLUSHES.record(begun.elapsed());
+        Ok((Some(synced), bytes))
+    }
+
+    fn note_synced(&self, inner: &mut Inner, (synced, bytes): (Option<Synced>, u64)) {
+        if let Some(synced) = synced {
+            inner.log.synced(synced);
+        }
+        inner.durability.synced(bytes);
+        self.log_changed(inner);
     }
 
     pub(in crate::partition) fn take_progress(&self) -> UncheckpointedProgress {
@@ -105,18 +164,6 @@ impl Replica {
         self.next_flush().is_some_and(|due| due <= now.mono)
     }
 
-    /// Whether `flush.ms` asks for a sync before the periodic one.
-    pub(in crate::partition) fn has_flush_deadline(&self) -> bool {
-        millis(self.settings.load().flush_ms) <= MAX_UNSYNCED_AGE
-    }
-
-    /// Does not leave it to log maintenance, whose next round may be later than the deadline.
-    pub(super) fn announce_deadline(&self, inner: &Inner) {
-        if let Some(due) = self.flush_due(inner, u64::MAX).filter(|_| self.has_flush_deadline()) {
-            self.marker.request_sync(self.dir.load().id(), due);
-        }
-    }
-
     pub(in crate::partition) fn next_flush(&self) -> Option<Mono> {
         // Otherwise other syncs would wait until the disk has written a burst.
         let is_behind = self.dir.load().space().write_back().is_behind();
@@ -125,10 +172,7 @@ impl Replica {
     }
 
     fn flush_due(&self, inner: &Inner, max_bytes: u64) -> Option<Mono> {
-        inner
-            .durability
-            .sync_due(millis(self.settings.load().flush_ms), max_bytes)
-            .filter(|_| !inner.log.has_failed())
+        inner.durability.sync_due(max_bytes).filter(|_| !inner.log.has_failed())
     }
 
     /// The time of the next maintenance if the partition does not change until then.
@@ -198,27 +242,13 @@ impl Replica {
         self.inner.lock().log.dir()
     }
 
-    /// Waits until the leader's present log is committed. Returns its end, and the ISR.
-    pub async fn committed_end(&self, epoch: LeaderEpoch) -> Result<(Offset, Vec<BrokerId>), ErrorCode> {
+    /// Waits until the leader's present log is committed. Returns its end.
+    pub async fn committed_end(&self, epoch: LeaderEpoch) -> Result<Offset, ErrorCode> {
         let offsets = self.published_offsets();
         offsets.check_leader(epoch)?;
         self.published.clone().wait_for_commit(offsets.log_end, offsets.leader_epoch).await?;
-        let inner = self.inner.lock();
-        inner.state.check_in_sync()?;
-        Ok((offsets.log_end, inner.state.assignment().isr.to_vec()))
-    }
-
-    /// Makes the committed records below `end` durable, in any role, for a transaction that includes a topic with
-    /// `flush.messages=1`. Waiting callers share the next fsync.
-    pub async fn sync_up_to(self: Arc<Self>, end: Offset) -> Result<(), ErrorCode> {
-        let is_synced = || self.reader.view().synced_end_offset >= end;
-        let turn = self.flusher.turn().await;
-        if !is_synced() {
-            let replica = self.clone();
-            // The turn outlasts a cancelled caller, so a hanging disk blocks only one thread.
-            seam::run_blocking(move || (replica.sync(), turn)).await.0?;
-        }
-        if is_synced() { Ok(()) } else { Err(ErrorCode::OffsetOutOfRange) }
+        self.inner.lock().state.check_in_sync()?;
+        Ok(offsets.log_end)
     }
 
     /// The segments to compact, if enough of the log is dirty or a round is overdue. Blocks.

@@ -65,7 +65,6 @@ impl Replica {
         inner.durability.appended(bytes, now);
         self.log_changed(&mut inner);
         appended.map_err(|error| self.rejection(&mut inner, error).code)?;
-        self.flush_if_due(&inner);
         self.topic
             .add(TopicCount::RecordsIn, batches.iter().map(|batch| batch.header.count.max(0) as u64).sum());
         self.topic.add(TopicCount::BytesIn, bytes);

@@ -42,13 +42,13 @@ pub use transactions::{MarkerTag, TransactionMarker, UnmarkedTransaction, Verifi
 pub use unsent::UnsentAppends;
 
 use super::changes::{BackgroundTask, DirtyMarker, PartitionOffsets, PublishedOffsets, WakeUps};
-use super::durability::LogDurability;
+use super::committer::Committer;
+use super::durability::{CommitStage, LogDurability};
 use super::faults::ReplicaHealth;
 use super::features::{
     ReplicaFeatures, ReplicaFifo, ReplicaQueue, ReplicaSchedule, ReplicaSchemas, ReplicaTier, ReplicaTiering,
     ReplicaView,
 };
-use super::flusher::Flusher;
 use super::retained::RetainedStart;
 use super::state::{Assignment, LogOffsets, RoleTransition, State};
 use common::metrics::{RecentTraffic, TopicCounters};
@@ -57,18 +57,24 @@ use config::is_coordinator_topic;
 use lock::ReplicaLock;
 use shadow::Shadow;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use storage::dirs::{DirHandle, PartitionName};
+use storage::disk::WritePriority;
 use storage::log::{LogError, LogReader, LogWriter};
 use storage::sync::{ArcSwap, AtomicBool, Mutex};
 use tiered::{RemoteLog, RemoteStore};
 use transactions::{LastMarkers, Verifications};
 
+/// With write caching, the balancer's copies reach the disk in small steps. Larger bursts of write-back stall the
+/// appends of other logs. A saturated disk is busy anyway, and its rounds would pause for each of these fsyncs.
+const MAX_UNSYNCED_COPY_BYTES: u64 = 1 << 20;
+
 /// This broker's replica of a partition.
 #[derive(Debug)]
 pub struct Replica {
     id: TopicPartition,
+    this: Weak<Replica>,
     me: BrokerId,
     topic: Arc<TopicCounters>,
     dir: ArcSwap<DirHandle>,
@@ -76,7 +82,6 @@ pub struct Replica {
     published: Arc<PublishedOffsets>,
     settings: ArcSwap<ReplicaSettings>,
     features: ReplicaFeatures,
-    flusher: Flusher,
     health: ReplicaHealth,
     retained_start: RetainedStart,
     start_reason: deletion::StartReason,
@@ -100,6 +105,10 @@ struct Inner {
     state: State,
     log: LogWriter,
     durability: LogDurability,
+    /// That of the log directory.
+    committer: Arc<Committer>,
+    /// See [`PartitionOffsets::acknowledged_end`].
+    acknowledged_end: Offset,
     /// Set while the replica moves to another log directory.
     shadow: Option<Shadow>,
     /// Transactions whose first batch here waits for the coordinator.
@@ -117,20 +126,23 @@ impl Replica {
         marker: DirtyMarker,
         topic: Arc<TopicCounters>,
         me: BrokerId,
-        dir: Arc<DirHandle>,
+        committer: Arc<Committer>,
         mut log: LogWriter,
         settings: Arc<ReplicaSettings>,
         high_watermark: Offset,
-    ) -> Replica {
-        let reader = log.reader();
+    ) -> Arc<Replica> {
+        let (reader, dir) = (log.reader(), committer.dir().clone());
         let view = reader.view();
-        let mut state = State::new(me, high_watermark, extent(&log, settings.requires_sync));
+        let mut state = State::new(me, high_watermark, extent(&log, &settings));
         state.set_min_insync(settings.min_insync);
+        state.set_write_caching(settings.caches_writes);
         // Recovery does not know which markers are committed.
         log.on_high_watermark(state.high_watermark());
         let inner = Inner {
             state,
+            acknowledged_end: acknowledged_end(&log, &settings),
             log,
+            committer,
             durability: LogDurability::after_recovery(&view),
             shadow: None,
             verifications: Verifications::default(),
@@ -138,8 +150,9 @@ impl Replica {
             elected: Mono::default(),
             wake_ups: WakeUps::default(),
         };
-        Replica {
+        Arc::new_cyclic(|this| Replica {
             id: marker.partition(),
+            this: this.clone(),
             me,
             topic,
             dir: ArcSwap::new(dir),
@@ -147,7 +160,6 @@ impl Replica {
             published: Arc::new(PublishedOffsets::new(inner.offsets())),
             settings: ArcSwap::new(settings),
             features: ReplicaFeatures::default(),
-            flusher: Flusher::new(),
             health: ReplicaHealth::after_recovery(view.lost_tail().is_some()),
             retained_start: RetainedStart::default(),
             start_reason: Default::default(),
@@ -159,7 +171,7 @@ impl Replica {
             traffic: RecentTraffic::default(),
             marker,
             inner: ReplicaLock::new(inner),
-        }
+        })
     }
 
     pub fn id(&self) -> TopicPartition {
@@ -288,8 +300,7 @@ impl Replica {
         self.inner.lock().state.is_in_sync(self.me)
     }
 
-    /// Applies an assignment from the metadata. A new leader also syncs the records that recovery has found and that
-    /// are not acknowledged yet, without waiting for the next append.
+    /// Applies an assignment from the metadata.
     pub(crate) fn apply_assignment(self: &Arc<Self>, assignment: Assignment, now: Now) -> RoleTransition {
         let mut inner = self.inner.lock();
         let before = inner.state.assignment().isr.len();
@@ -310,7 +321,6 @@ impl Replica {
                 inner.elected = now.mono;
                 self.health.settle_tail();
                 self.end_interrupted(&mut inner, now);
-                self.flush_if_due(&inner);
             }
             RoleTransition::Follows => inner.log.forget_unwritten_epoch(),
             RoleTransition::Stays | RoleTransition::Stale => {}
@@ -338,12 +348,11 @@ impl Replica {
         let mut inner = self.inner.lock();
         let min_insync = settings.min_insync.max(inner.state.min_insync());
         inner.state.set_min_insync(min_insync);
+        inner.state.set_write_caching(settings.caches_writes);
         self.configure_log(&mut inner.log, settings.log.clone());
         self.settings.store(settings);
         self.mark_if_compacted();
         self.log_changed(&mut inner);
-        // If `flush.messages` is 1 now, waiting requests need this sync.
-        self.flush_if_due(&inner);
         drop(inner);
         self.fifo().drop_outdated();
     }
@@ -442,15 +451,39 @@ impl Replica {
     /// Like [`Replica::log_changed`], but leaves it to the caller to publish the offsets. Returns whether the high
     /// watermark has changed.
     fn note_extent(&self, inner: &mut Inner) -> bool {
-        let mut extent = extent(&inner.log, self.settings.load().requires_sync);
+        let settings = self.settings.load();
+        let mut extent = extent(&inner.log, &settings);
+        inner.acknowledged_end = acknowledged_end(&inner.log, &settings);
         if let Some(shadow) = &inner.shadow {
             extent.promised_end = extent.promised_end.min(shadow.acknowledged_end());
+            inner.acknowledged_end = inner.acknowledged_end.min(shadow.acknowledged_end());
         }
         self.marker.mark_dirty(BackgroundTask::LogMaintenance);
-        if inner.durability.take_new_tail() {
-            self.announce_deadline(inner);
-        }
+        self.request_commit_if_due(inner, &settings);
         inner.state.promise(extent)
+    }
+
+    fn request_commit_if_due(&self, inner: &mut Inner, settings: &ReplicaSettings) {
+        let is_durable = inner.log.durable_end_offset() >= inner.log.log_end_offset();
+        if is_durable || inner.durability.commit != CommitStage::None || inner.state.has_resigned() {
+            return;
+        }
+        if settings.caches_writes && !settings.has_flush_limit && !self.needs_commit_despite_caching(inner) {
+            return;
+        }
+        inner.durability.commit = CommitStage::Queued;
+        let is_awaited = !settings.caches_writes && inner.state.is_in_sync(self.me);
+        inner.committer.enqueue(self.this.clone(), is_awaited);
+        inner.wake_ups.add_committer(inner.committer.clone());
+    }
+
+    fn needs_commit_despite_caching(&self, inner: &Inner) -> bool {
+        let has_copied_much = self.is_balancer_copy()
+            && inner.durability.unsynced_bytes() >= MAX_UNSYNCED_COPY_BYTES
+            && !self.dir.load().space().write_back().is_rationed(WritePriority::Producer);
+        inner.log.end_of_durable_markers() < inner.log.log_end_offset()
+            || inner.has_unsynced_copy()
+            || has_copied_much
     }
 
     /// Publishes the offsets. `moved`: the high watermark has changed.
@@ -497,11 +530,14 @@ impl Replica {
     }
 }
 
-/// The offsets of the log. With `synced`, only durable records are acknowledged.
-fn extent(log: &LogWriter, synced: bool) -> LogOffsets {
-    let log_start = log.log_start_offset();
-    let log_end = log.log_end_offset();
-    LogOffsets { log_start, log_end, promised_end: if synced { log.synced_end_offset() } else { log_end } }
+fn extent(log: &LogWriter, settings: &ReplicaSettings) -> LogOffsets {
+    let promised_end =
+        if settings.caches_writes { log.end_of_durable_markers() } else { log.durable_end_offset() };
+    LogOffsets { log_start: log.log_start_offset(), log_end: log.log_end_offset(), promised_end }
+}
+
+fn acknowledged_end(log: &LogWriter, settings: &ReplicaSettings) -> Offset {
+    if settings.syncs_every_acknowledgement { log.durable_end_offset() } else { log.log_end_offset() }
 }
 
 impl Inner {
@@ -519,11 +555,13 @@ impl Inner {
             partition_epoch: self.state.assignment().partition_epoch,
             log_start,
             log_end,
-            acknowledged_end: promised_end,
+            promised_end,
+            acknowledged_end: self.acknowledged_end,
             high_watermark,
             last_stable,
             low_watermark: self.state.low_watermark(),
             is_in_sync: self.state.check_in_sync().is_ok(),
+            has_handed_over: self.state.has_handed_over(),
         }
     }
 }

@@ -1,7 +1,9 @@
 //! The parts of a topic's configuration that a replica uses.
 
+use crate::partition::durability::MAX_UNSYNCED_AGE;
 use crate::partition::features::{CopyLag, QueueSettings, TierSettings};
 use common::timing::{TargetRules, TimingRules};
+use common::types::millis;
 use config::{
     CompactionConfig, CompressionConfig, CompressionType, MessageTimestampType, ThrottledReplicas,
     TopicConfig, TopicFeature, TopicPolicy,
@@ -17,12 +19,12 @@ use tiered::CompactionPolicy;
 pub struct ReplicaSettings {
     pub log: LogConfig,
     pub rules: ValidationRules,
-    /// `flush.messages=1`: only durable records are acknowledged and committed.
-    pub requires_sync: bool,
-    /// `flush.messages` above 1: the number of unsynced records that triggers a sync.
-    pub flush_messages: i64,
-    /// `flush.ms`: the maximum age of unsynced records.
-    pub flush_ms: i64,
+    /// Records count as replicated once they are in the page cache, except for transaction markers.
+    pub caches_writes: bool,
+    /// `flush.messages` or `flush.ms` ask for syncs before the periodic one, even with write caching.
+    pub has_flush_limit: bool,
+    /// `flush.messages=1`: `acks=1` waits for the leader's sync.
+    pub syncs_every_acknowledgement: bool,
     pub min_insync: usize,
     pub compaction: CompactionConfig,
     /// `cleanup.policy` contains `delete`: DeleteRecords is allowed.
@@ -80,9 +82,9 @@ impl ReplicaSettings {
         ReplicaSettings {
             log: log_config(topic, &policy, producer_id_expiration),
             rules: rules(topic),
-            requires_sync: topic.flush_messages == 1,
-            flush_messages: topic.flush_messages,
-            flush_ms: topic.flush_ms,
+            caches_writes: topic.caches_writes && topic.flush_messages != 1,
+            has_flush_limit: topic.flush_messages < i64::MAX || millis(topic.flush_ms) <= MAX_UNSYNCED_AGE,
+            syncs_every_acknowledgement: topic.flush_messages == 1,
             min_insync: topic.min_insync_replicas.max(1) as usize,
             compaction: topic.compaction.clone(),
             may_delete: topic.cleanup.delete,

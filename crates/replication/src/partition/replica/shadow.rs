@@ -9,9 +9,9 @@
 use super::maintenance::CheckpointValues;
 use super::{Inner, Replica};
 use crate::partition::changes::BackgroundTask;
+use crate::partition::committer::Committer;
 use common::types::{ErrorCode, Now, Offset};
 use std::sync::Arc;
-use storage::dirs::DirHandle;
 use storage::log::{CopyError, LogCopy, LogError, LogReader};
 use storage::sync::Mutex;
 
@@ -55,7 +55,7 @@ impl Replica {
     /// From now on, only records that `copy` has too are acknowledged.
     pub(in crate::partition) fn begin_shadow(&self, copy: &SharedCopy) {
         let mut inner = self.inner.lock();
-        let acknowledged_before = inner.state.extent().promised_end;
+        let acknowledged_before = inner.acknowledged_end.max(inner.state.extent().promised_end);
         inner.shadow = Some(Shadow { copy: copy.clone(), copied: 0, acknowledged_before });
     }
 
@@ -98,20 +98,22 @@ impl Replica {
         })
     }
 
-    /// Continues the log in `dir`, which has `copy`. Readers and waiters notice nothing. After an error the log stays
-    /// in its directory. Blocks.
+    /// Continues the log in the directory of `committer`, which has `copy`. Readers and waiters notice nothing.
+    /// After an error the log stays in its directory. Blocks.
     pub(in crate::partition) fn switch_dir(
         &self,
-        dir: Arc<DirHandle>,
+        committer: Arc<Committer>,
         copy: LogCopy,
         now: Now,
     ) -> Result<(), LogError> {
         let mut inner = self.inner.lock();
         inner.log.switch_dir(copy, now)?;
-        self.dir.store(dir);
+        self.dir.store(committer.dir().clone());
+        inner.committer = committer;
         inner.shadow = None;
         // The copy is durable.
-        inner.durability.begin_sync();
+        let bytes = inner.durability.begin_sync();
+        inner.durability.synced(bytes);
         self.log_changed(&mut inner);
         // The maintenance of the new directory has not visited the partition yet.
         self.marker.taken(BackgroundTask::LogMaintenance);

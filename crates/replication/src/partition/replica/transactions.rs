@@ -206,7 +206,6 @@ impl Replica {
             last_markers.note(marker, log.producers());
         }
         self.log_changed(&mut inner);
-        self.flush_if_due(&inner);
         Ok((inner.log.log_end_offset(), epoch))
     }
 

@@ -26,7 +26,7 @@ impl LastFetch {
 pub struct FollowerFetch {
     /// The epoch of its broker's registration, or -1 if not given.
     pub broker_epoch: BrokerEpoch,
-    /// The fetch offset, which acknowledges all records below it: appended, or with `flush.messages=1` synced.
+    /// The fetch offset, which acknowledges all records below it: durable, or with write caching appended.
     pub offset: Offset,
     pub log_start: Offset,
 }

@@ -11,7 +11,7 @@
 
 use super::follower::FollowerState;
 use super::{IsrChange, IsrReason, State, StateUpdate};
-use common::types::{BrokerEpoch, BrokerId, Mono, Offset};
+use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Mono, Offset};
 use config::BrokerConfig;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -60,6 +60,12 @@ impl LagLimits {
     /// the producers would gain little without it.
     pub(crate) fn on_busy_disk(self) -> LagLimits {
         LagLimits { slower: Duration::MAX, ..self }
+    }
+
+    /// The limits while the leader's own commits take this long. A follower with an equally slow disk completes the
+    /// commit that it has begun, and then one with the awaited record.
+    pub(crate) fn with_commit_time(self, time: Duration) -> LagLimits {
+        LagLimits { silence: self.silence + 2 * time, lag: self.lag + 2 * time, ..self }
     }
 
     fn for_needed_follower(self) -> LagLimits {
@@ -111,6 +117,23 @@ impl State {
         let lacks = |member: &BrokerId| *member != self.me && !self.followers.get(member).is_some_and(at_end);
         let waited_for = |follower: &FollowerState| follower.is_keeping_up && !at_end(follower);
         self.leads() && (self.assignment.isr.iter().any(lacks) || self.followers.values().any(waited_for))
+    }
+
+    /// Whether this replica leads, all others in the ISR have records that it has not made durable, and they are enough
+    /// without it.
+    pub(crate) fn waits_only_for_own_disk(&self) -> bool {
+        let isr = &self.assignment.isr;
+        let is_ahead =
+            |id: &BrokerId| *id == self.me || self.acknowledged_end(*id) > self.extent.promised_end;
+        self.leads() && isr.len() > self.required_isr() && isr.iter().all(is_ahead)
+    }
+
+    pub(crate) fn note_handover(&mut self, epoch: LeaderEpoch, promised_end: Offset) {
+        self.handover = Some((epoch, promised_end));
+    }
+
+    pub(crate) fn has_handed_over(&self) -> bool {
+        self.handover == Some((self.assignment.leader_epoch, self.extent.promised_end))
     }
 
     /// The follower was receiving records at that time, on the connection that carries this partition. Unlike a fetch,

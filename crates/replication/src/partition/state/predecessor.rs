@@ -9,9 +9,13 @@
 //! A follower learns the high watermark with the fetch after the one that has raised it, so a leader may stop before
 //! it was sent. What it had committed lies below the start of the next leader epoch. No later election loses a record
 //! that every member of the ISR and of the ELR has, and these members are at least `min.insync.replicas`.
+//!
+//! A leader sends records before they are durable, and can still be elected after a power failure has taken them. So it
+//! counts only if such a failure would remove it from the ELR: in a controlled shutdown, or with write caching
+//! (`partition::synced_logs`).
 
 use super::{Assignment, State};
-use common::types::{BrokerId, LeaderEpoch, Offset};
+use common::types::{BrokerId, Offset};
 
 /// The leaders before this replica that have all of its records.
 #[derive(Debug, Default)]
@@ -21,6 +25,7 @@ pub(super) struct SharedLog {
     is_beginning_of_leaders: bool,
     /// The leader of the previous epoch, if it had every record that this replica had at the start of the current one.
     predecessor: Option<BrokerId>,
+    caches_writes: bool,
 }
 
 impl SharedLog {
@@ -35,17 +40,23 @@ impl SharedLog {
 
     /// The epoch `next` follows that of `last`. After a skipped epoch nothing is known: its leader may have made the
     /// one before truncate its log. In an epoch without a leader no log changes.
-    pub fn end_epoch(&mut self, last: &Assignment, next: LeaderEpoch) {
+    pub fn end_epoch(&mut self, last: &Assignment, next: &Assignment) {
         let is_shared = std::mem::take(&mut self.is_beginning_of_leaders);
+        let counts =
+            |id: &BrokerId| self.caches_writes || last.stopping.contains(id) || next.stopping.contains(id);
         let predecessor = match last.leader {
-            Some(leader) => Some(leader).filter(|_| is_shared),
+            Some(leader) => Some(leader).filter(|id| is_shared && counts(id)),
             None => self.predecessor,
         };
-        self.predecessor = predecessor.filter(|_| next == last.leader_epoch.next());
+        self.predecessor = predecessor.filter(|_| next.leader_epoch == last.leader_epoch.next());
     }
 }
 
 impl State {
+    pub(in crate::partition) fn set_write_caching(&mut self, caches_writes: bool) {
+        self.shared_log.caches_writes = caches_writes;
+    }
+
     /// Whether the leader of this epoch has found that this log is the beginning of its own.
     pub(in crate::partition) fn matches_leader(&self) -> bool {
         self.shared_log.is_beginning_of_leaders

@@ -23,6 +23,7 @@ fn assigned(leader: i32, epoch: i32, partition_epoch: i32, isr: &[i32]) -> Assig
         first_copies: vec![],
         elr: vec![],
         epochs: [(1, 11), (2, 12), (3, 13)].map(registered).into(),
+        stopping: vec![],
         restored_in: None,
         blank: vec![],
         missed_commits: Default::default(),

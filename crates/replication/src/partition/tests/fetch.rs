@@ -27,7 +27,7 @@ pub(super) struct Follower<'a> {
     pub replica: &'a Arc<Replica>,
 }
 
-/// The follower fetches from the leader of `epoch`. Before that it syncs its log and writes its log start if it has
+/// The follower fetches from the leader of `epoch`. Before that it commits its log and writes its log start if it has
 /// to. `None` if it does not follow in that epoch.
 pub(super) fn ask(
     follower: Follower<'_>,
@@ -38,7 +38,7 @@ pub(super) fn ask(
     let Follower { id: from, broker_epoch, table, replica } = follower;
     let position = replica.position(epoch).ok()?;
     if !position.may_acknowledge {
-        replica.sync().unwrap();
+        super::commit(table);
     }
     if !position.is_log_start_checkpointed {
         checkpoint::write_starts(table, std::slice::from_ref(replica));

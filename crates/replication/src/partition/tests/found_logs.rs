@@ -148,7 +148,7 @@ fn the_log_of_an_unknown_topic_is_reported_at_each_start() {
 }
 
 #[test]
-fn a_blank_replica_syncs_its_copy_once_before_it_can_join_the_isr() {
+fn with_write_caching_a_blank_replica_syncs_its_copy_once_before_it_can_join_the_isr() {
     let disk = Arc::new(FaultDisk::new(5));
     let mut leader = BrokerProcess::begin(&Arc::new(FaultDisk::new(6)));
     leader.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
@@ -160,7 +160,10 @@ fn a_blank_replica_syncs_its_copy_once_before_it_can_join_the_isr() {
         (partition.leader, partition.isr) = (Some(BrokerId(2)), vec![BrokerId(2)]);
         (partition.adding, partition.blank) = (vec![BrokerId(ME)], vec![BrokerId(ME)]);
     };
-    life.reconciler.reconcile(edited(created(TOPIC, 0), copying), NOW);
+    let mut copying = edited(created(TOPIC, 0), copying);
+    Arc::make_mut(&mut copying).apply_all(&[set("drave.write.caching", "true")]).unwrap();
+    life.reconciler.reconcile(copying, NOW);
+    life.pace(CommitPace::Held);
     let replica = life.replica(TOPIC);
     let may_acknowledge = |offset, records: &Bytes, high_watermark| {
         let fetched_at = crate::partition::replica::FetchedAt { epoch: LeaderEpoch(0), offset };
@@ -169,8 +172,9 @@ fn a_blank_replica_syncs_its_copy_once_before_it_can_join_the_isr() {
         replica.position(LeaderEpoch(0)).unwrap().may_acknowledge
     };
     assert!(may_acknowledge(0, &records, 2), "the leader has more");
+    life.commit();
     assert!(!may_acknowledge(1, &Bytes::new(), 1));
-    replica.sync().unwrap();
+    life.commit();
     assert!(may_acknowledge(1, &Bytes::new(), 1));
 }
 

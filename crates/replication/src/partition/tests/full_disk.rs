@@ -63,7 +63,7 @@ fn a_broker_starts_on_a_full_disk_after_a_crash() {
     let end = life.replica(TOPIC).published_offsets().log_end;
     drop(life);
     let mut life = BrokerProcess::begin(&disk);
-    life.dirs.all()[0].record_boot("boot", 2).unwrap();
+    assert!(life.dirs.all()[0].has_boot_record());
     life.reconciler.reconcile(image(2, &both_topics(1)), NOW);
     assert_eq!(life.replica(TOPIC).published_offsets().log_end, end);
     assert!(!read_all(&life.replica(TOPIC)).is_empty());

@@ -115,8 +115,7 @@ async fn producers_do_not_wait_for_the_deletion_of_old_segments() {
     life.reconciler.reconcile(image(1, &[created(TOPIC, 0), small.into()].concat()), NOW);
     let replica = life.replica(TOPIC);
     (0..4).for_each(|_| _ = append(&replica, "old").unwrap());
-    assert!(replica.request_flush());
-    replica.flush();
+    replica.sync().unwrap();
     replica.delete_records(4).unwrap();
     assert!(replica.retain(NOW).unwrap().segments > 0);
     let has = |name: &str| disk.open(format!("/data/orders-0/{name}").as_ref(), Open::Read).is_ok();
@@ -207,51 +206,9 @@ fn an_emptied_directory_goes_offline_in_the_next_round() {
     let disk = Arc::new(FaultDisk::new(41));
     let life = two(&disk);
     let [emptied, other] = [0, 1].map(|place| life.dirs.all()[place].clone());
-    disk.remove(&emptied.path().join("meta.properties")).unwrap();
+    for name in ["meta.properties", storage::dirs::BOOT_FILE] {
+        disk.remove(&emptied.path().join(name)).unwrap();
+    }
     maintenance_of(&life).round(NOW);
     assert!(!emptied.is_online() && other.is_online());
-}
-
-#[tokio::test]
-async fn flush_ms_does_not_wait_for_the_periodic_syncs_of_other_logs() {
-    let disk = Arc::new(FaultDisk::new(43));
-    let mut life = BrokerProcess::begin(&disk);
-    let resource = image::ConfigResource::all_brokers();
-    let keep = Change::ConfigSet(ConfigSet { resource, key: "log.retention.ms".into(), value: "-1".into() });
-    let changes =
-        [placed(OTHER, "others", 1, 0), created(TOPIC, 0), vec![keep, set("flush.ms", "1")]].concat();
-    life.reconciler.reconcile(image(1, &changes), NOW);
-    let (early, urgent) = (life.replica(OTHER), life.replica(TOPIC));
-    let start = Now { mono: Mono::MIN, ..NOW };
-    // A full log is due at once.
-    let records = record(&"x".repeat(1_000_000));
-    while !early.is_flush_due(start) {
-        early.append(LeaderAppend { records: records.clone(), acks: Acks::Leader }, start).unwrap();
-    }
-    let hang = disk.hang("/data/others-0/00000000000000000000.log");
-    let (stop, stopping) = watch::channel(false);
-    let running = tokio::spawn(maintenance_of(&life).run(stopping));
-    for end in 1..=2 {
-        urgent.append(LeaderAppend { records: record("a"), acks: Acks::Leader }, start).unwrap();
-        until(|| urgent.marked().recovery_point == end).await;
-    }
-    drop(hang);
-    until(|| early.marked().recovery_point > 0).await;
-    stop.send_replace(true);
-    running.await.unwrap();
-}
-
-#[test]
-fn the_first_append_after_a_sync_announces_its_flush_deadline() {
-    let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(44)));
-    life.reconciler.reconcile(image(1, &[created(TOPIC, 0), vec![set("flush.ms", "100")]].concat()), NOW);
-    let (replica, (lane, deadlines)) = (life.replica(TOPIC), tokio::sync::mpsc::unbounded_channel());
-    life.table.dirty().send_deadlines_to(life.dirs.all()[0].id(), lane);
-    for announced in 1..=2 {
-        replica.sync().unwrap();
-        for value in ["a", "b"] {
-            replica.append(LeaderAppend { records: record(value), acks: Acks::Leader }, NOW).unwrap();
-        }
-        assert_eq!(deadlines.len(), announced);
-    }
 }

@@ -1,7 +1,9 @@
 //! The partitions of a broker on a disk that loses power, fills up and fails.
 
 pub(crate) mod appends;
+mod commits;
 mod compaction;
+mod crashes;
 mod creation;
 mod deletion;
 mod driver;
@@ -10,6 +12,7 @@ mod fifo;
 mod found_logs;
 mod full_disk;
 mod groups;
+mod journal;
 mod large;
 mod maintenance;
 mod mirrors;
@@ -29,6 +32,7 @@ mod truncated;
 mod turns;
 
 use super::changes::BackgroundTask;
+use super::committer::pace::CommitPace;
 use super::reconcile::{PendingDeletion, Reconciler, ReconcilerContext, Role, RoleChange};
 use super::replica::{Acks, ConsumerRead, FollowerRead, Isolation, ReadPosition, Replica};
 use super::table::PartitionTable;
@@ -72,7 +76,10 @@ pub(crate) fn registered((id, epoch): (i32, i64)) -> (BrokerId, BrokerEpoch) {
 /// Resolved once, because tests start thousands of brokers.
 static DEFAULT_CONFIG: std::sync::LazyLock<Arc<BrokerConfig>> = std::sync::LazyLock::new(Arc::default);
 
-/// The partitions of one broker process.
+/// Fifteen small records fill a file.
+const JOURNAL_FILE_BYTES: u64 = 64 << 10;
+
+/// The partitions of one broker process. An append commits itself, unless the test sets another [`CommitPace`].
 pub(crate) struct BrokerProcess {
     pub reconciler: Reconciler,
     pub table: Arc<PartitionTable>,
@@ -88,18 +95,26 @@ impl BrokerProcess {
     }
 
     fn begin_in(disk: &Arc<FaultDisk>, paths: &[&str]) -> BrokerProcess {
-        BrokerProcess::begin_with(disk, paths, || {})
+        BrokerProcess::of(ME, disk, paths, || {})
     }
 
     /// Calls `before_listing` after the log directories are locked, and before their partitions are listed.
-    fn begin_with(disk: &Arc<FaultDisk>, paths: &[&str], before_listing: impl FnOnce()) -> BrokerProcess {
-        BrokerProcess::of(ME, disk, paths, before_listing)
-    }
-
     pub fn of(
         me: i32,
         disk: &Arc<FaultDisk>,
         paths: &[&str],
+        before_listing: impl FnOnce(),
+    ) -> BrokerProcess {
+        let mut life = BrokerProcess::unregistered(me, disk, paths, JOURNAL_FILE_BYTES, before_listing);
+        life.register("", 1);
+        life
+    }
+
+    fn unregistered(
+        me: i32,
+        disk: &Arc<FaultDisk>,
+        paths: &[&str],
+        journal_file_bytes: u64,
         before_listing: impl FnOnce(),
     ) -> BrokerProcess {
         let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
@@ -120,10 +135,50 @@ impl BrokerProcess {
             dirs: dirs.clone(),
             table: table.clone(),
             config: DEFAULT_CONFIG.clone(),
+            journal_file_bytes,
             roles: roles_out,
             deletions: doomed_out,
         });
         BrokerProcess { reconciler: reconciler.unwrap(), table, dirs, roles, deletions, disk: reserving }
+    }
+
+    /// Starts a process on `mount`, in broker epoch 7. Returns it with its intact directories.
+    fn on_mount(disk: &Arc<FaultDisk>, paths: &[&str], mount: &str) -> (BrokerProcess, IntactDirs) {
+        let mut life = BrokerProcess::unregistered(ME, disk, paths, JOURNAL_FILE_BYTES, || {});
+        let intact = life.register(mount, 7);
+        (life, intact)
+    }
+
+    fn register(&mut self, mount: &str, broker_epoch: i64) -> IntactDirs {
+        let intact = self.reconciler.intact_dirs(&at_newest_level(&[]), |_| mount.to_owned());
+        // A directory in which this fails has no journal.
+        self.dirs.all().iter().for_each(|dir| _ = dir.record_boot(mount, broker_epoch));
+        intact
+    }
+
+    /// The last step before the broker is unfenced. Returns the logs that it reports as crashed.
+    fn vouch(&self) -> Vec<TopicPartition> {
+        let crashed = Vec::from_iter(self.table.crashed());
+        self.table.note_crashes_reported();
+        let recovered =
+            Vec::from_iter(self.dirs.all().iter().filter(|dir| self.table.is_recovered(dir)).cloned());
+        recovered.iter().for_each(|dir| dir.mark_recovered());
+        self.table.synced_logs().vouch(&recovered);
+        crashed
+    }
+
+    pub fn pace(&self, pace: CommitPace) {
+        self.table.committers().iter().for_each(|committer| committer.set_pace(pace));
+    }
+
+    /// The replay would undo damage to the records in the journal.
+    pub fn expire_journal(&self) {
+        self.table.committers().iter().for_each(|committer| _ = committer.expire_journal());
+    }
+
+    /// Runs the commits that are held.
+    pub fn commit(&self) {
+        commit(&self.table);
     }
 
     pub fn replica(&self, topic: Uuid) -> Arc<Replica> {
@@ -136,12 +191,22 @@ impl BrokerProcess {
     }
 }
 
+type IntactDirs = Vec<(Uuid, BrokerEpoch)>;
+
+fn commit(table: &PartitionTable) {
+    table.committers().iter().for_each(|committer| committer.run_held());
+}
+
 /// The metadata after `changes`, at `index` of the log.
 fn image(index: u64, changes: &[Change]) -> Arc<MetadataImage> {
     let mut image = MetadataImage::default();
     image.apply_all(changes).unwrap();
     image.applied.index = index;
     Arc::new(image)
+}
+
+fn at_newest_level(changes: &[Change]) -> Arc<MetadataImage> {
+    image(2, &[&[Change::feature_level("drave.version", 11)], changes].concat())
 }
 
 fn created(id: Uuid, leader_epoch: i32) -> Vec<Change> {
@@ -225,8 +290,8 @@ fn a_restart_keeps_appended_records() {
     assert_eq!(append(&replica, "late"), Err(ErrorCode::NotLeaderOrFollower));
     drop((replica, life));
 
-    let mut life = BrokerProcess::begin(&disk);
-    assert_eq!(life.reconciler.intact_dirs(""), [(Uuid::from_u128(1), BrokerEpoch(1))]);
+    let (mut life, intact) = BrokerProcess::on_mount(&disk, &["/data"], "");
+    assert_eq!(intact, [(Uuid::from_u128(1), BrokerEpoch(1))]);
     life.reconciler.reconcile(image(2, &created(TOPIC, 1)), NOW);
     assert_eq!(read_all(&life.replica(TOPIC)), before);
     assert_eq!(append(&life.replica(TOPIC), "c"), Ok(2));
@@ -235,17 +300,17 @@ fn a_restart_keeps_appended_records() {
 #[test]
 fn intact_directories_are_determined_one_by_one() {
     let disk = Arc::new(FaultDisk::new(1));
-    let life = BrokerProcess::begin_in(&disk, &TWO_DIRS);
-    life.dirs.all()[0].record_boot("boot", 7).unwrap();
+    let (life, _) = BrokerProcess::on_mount(&disk, &TWO_DIRS, "mount");
+    life.dirs.all()[0].mark_recovered();
     disk.inject(fault(Op::Open, "/more", Errno::MFILE));
     close(&life);
     drop(life);
     disk.heal();
-    let intact = |boot_id| BrokerProcess::begin_in(&disk, &TWO_DIRS).reconciler.intact_dirs(boot_id);
+    let intact = |mount| BrokerProcess::on_mount(&disk, &TWO_DIRS, mount).1;
     let first = Uuid::from_u128(1);
-    assert_eq!(intact("another boot"), [(first, BrokerEpoch(1))], "stopped cleanly");
-    assert_eq!(intact("boot"), [(first, BrokerEpoch(7))], "killed, perhaps");
-    assert_eq!(intact("another boot"), []);
+    assert_eq!(intact("mount"), [(first, BrokerEpoch(1))], "stopped cleanly");
+    assert_eq!(intact("mount"), [(first, BrokerEpoch(7))], "killed, perhaps");
+    assert_eq!(intact("another mount"), []);
 }
 
 #[test]
@@ -353,8 +418,7 @@ fn half_deleted(disk: &Arc<FaultDisk>) -> BrokerProcess {
     let replica = life.replica(TOPIC);
     (0..8).for_each(|_| _ = append(&replica, "old").unwrap());
     replica.delete_records(4).unwrap();
-    assert!(replica.request_flush());
-    replica.flush();
+    replica.sync().unwrap();
     checkpoint::write(&life.table, &life.dirs.all()[0], checkpoint::ALL).unwrap();
     life
 }
@@ -403,11 +467,11 @@ fn a_late_sync_of_a_deleted_log_does_not_fail_its_directory() {
     let mut life = BrokerProcess::begin(&disk);
     life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
     let replica = life.replica(TOPIC);
+    life.pace(CommitPace::Held);
     append(&replica, "late").unwrap();
-    assert!(replica.request_flush());
     life.reconciler.reconcile(image(2, &[created(TOPIC, 0), vec![deleted(TOPIC)]].concat()), NOW);
     disk.remove(&replica.path()).unwrap();
-    replica.flush();
+    life.commit();
     assert!(life.dirs.all()[0].is_online());
 }
 
@@ -475,9 +539,9 @@ fn confirmed_releases(disk: &Arc<FaultDisk>, nth: u128) -> usize {
     confirmed.replicas.len()
 }
 
-/// The topic, with `flush.messages=1`.
-fn flush(epoch: i32) -> Vec<Change> {
-    [created(TOPIC, epoch), vec![set("flush.messages", "1")]].concat()
+/// The topic, with write caching.
+fn cached(epoch: i32) -> Vec<Change> {
+    [created(TOPIC, epoch), vec![set("drave.write.caching", "true")]].concat()
 }
 
 /// A configuration override of the topic.
@@ -492,10 +556,10 @@ fn running_out_of_descriptors_takes_no_directory_offline() {
     let mut life = BrokerProcess::begin(&disk);
     life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
     let replica = life.replica(TOPIC);
+    life.pace(CommitPace::Held);
     append(&replica, "unsynced").unwrap();
     disk.set_max_open(0);
-    assert!(replica.request_flush());
-    replica.flush();
+    life.commit();
     let both = [created(TOPIC, 0), placed(OTHER, "others", 1, 0)].concat();
     life.reconciler.reconcile(image(2, &both), NOW);
     let other = TopicPartition { topic: OTHER, partition: 0 };
@@ -503,9 +567,8 @@ fn running_out_of_descriptors_takes_no_directory_offline() {
     assert!(life.dirs.all()[0].is_online() && life.reconciler.is_waiting() && replica.is_flush_due(NOW));
 
     disk.heal();
-    assert!(replica.request_flush());
-    replica.flush();
-    assert_eq!(replica.marked().recovery_point, 1);
+    replica.sync().unwrap();
+    assert_eq!((replica.marked().recovery_point, replica.published_offsets().high_watermark), (1, 1));
     life.reconciler.reconcile(image(2, &both), NOW);
     assert!(!life.reconciler.is_waiting());
     assert_eq!(append(&life.replica(OTHER), "late"), Ok(0));
@@ -516,20 +579,15 @@ fn running_out_of_descriptors_takes_no_directory_offline() {
 fn a_directory_whose_final_sync_failed_is_not_intact() {
     for (errno, is_intact) in [(Errno::IO, false), (Errno::MFILE, true)] {
         let disk = Arc::new(FaultDisk::new(1));
-        let mut life = BrokerProcess::begin(&disk);
-        life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
+        let (mut life, _) = BrokerProcess::on_mount(&disk, &["/data"], "mount");
+        life.reconciler.reconcile(image(1, &cached(0)), NOW);
         append(&life.replica(TOPIC), "a").unwrap();
-        life.dirs.all()[0].record_boot("boot", 7).unwrap();
         let op = if errno == Errno::IO { Op::Sync } else { Op::Open };
         disk.inject(fault(op, "/data/orders-0", errno));
         close(&life);
         drop(life);
         disk.heal();
-        assert_eq!(
-            !BrokerProcess::begin(&disk).reconciler.intact_dirs("boot").is_empty(),
-            is_intact,
-            "{errno:?}"
-        );
+        assert_eq!(!BrokerProcess::on_mount(&disk, &["/data"], "mount").1.is_empty(), is_intact, "{errno:?}");
     }
 }
 
@@ -542,8 +600,7 @@ async fn a_log_that_fails_in_retention_fails_its_waiting_requests() {
         life.reconciler.reconcile(image(1, &[created(TOPIC, 0), vec![small]].concat()), NOW);
         let replica = life.replica(TOPIC);
         (0..4).for_each(|_| _ = append(&replica, "a").unwrap());
-        assert!(replica.request_flush());
-        replica.flush();
+        replica.sync().unwrap();
         replica.delete_records(4).unwrap();
         let mut wait = replica.published().clone().wait_for_commit(9, LeaderEpoch(0)).boxed();
         assert!(wait.as_mut().now_or_never().is_none());
@@ -586,7 +643,7 @@ fn maintenance_with(life: &BrokerProcess, clock: Clock) -> log_maintenance::LogM
 fn maintenance_visits_only_changed_and_due_partitions() {
     let disk = Arc::new(FaultDisk::new(16));
     let mut life = BrokerProcess::begin(&disk);
-    life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
+    life.reconciler.reconcile(image(1, &cached(0)), NOW);
     let mut maintenance = maintenance_of(&life);
     let replica = life.replica(TOPIC);
     let dirty = || life.table.dirty().of(BackgroundTask::LogMaintenance).peek().len();
@@ -611,7 +668,7 @@ fn maintenance_visits_only_changed_and_due_partitions() {
 fn recovery_points_are_written_early_after_large_syncs() {
     let disk = Arc::new(FaultDisk::new(16));
     let mut life = BrokerProcess::begin(&disk);
-    life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
+    life.reconciler.reconcile(image(1, &cached(0)), NOW);
     let mut maintenance = maintenance_of(&life);
     maintenance.round(NOW);
     let replica = life.replica(TOPIC);
@@ -707,28 +764,12 @@ fn a_directory_that_fails_during_startup_does_not_stop_the_broker() {
         let mut life = BrokerProcess::begin_in(&disk, &TWO_DIRS);
         life.reconciler.reconcile(image(1, &topic_in_each_dir(0)), NOW);
         drop(life);
-        let mut life =
-            BrokerProcess::begin_with(&disk, &TWO_DIRS, || disk.inject(fault(op, "/data", Errno::IO)));
-        assert!(life.reconciler.intact_dirs("").is_empty());
+        let fail = || disk.inject(fault(op, "/data", Errno::IO));
+        let mut life = BrokerProcess::unregistered(ME, &disk, &TWO_DIRS, JOURNAL_FILE_BYTES, fail);
+        assert_eq!(life.register("", 2), []);
         life.reconciler.reconcile(image(2, &topic_in_each_dir(1)), NOW);
         check_only_second_dir_serves(&life, 0);
     }
-}
-
-#[tokio::test]
-async fn unsynced_records_of_a_killed_process_are_synced_after_the_restart() {
-    let disk = Arc::new(FaultDisk::new(9));
-    let mut life = BrokerProcess::begin(&disk);
-    life.reconciler.reconcile(image(1, &created(TOPIC, 0)), NOW);
-    append(&life.replica(TOPIC), "a").unwrap();
-    drop(life);
-    let mut life = BrokerProcess::begin(&disk);
-    life.reconciler.reconcile(image(2, &flush(1)), NOW);
-    let shown = life.replica(TOPIC).published().clone().wait_for_commit(1, LeaderEpoch(1));
-    tokio::time::timeout(common::testing::hang_limit(), shown)
-        .await
-        .expect("the records are not synced")
-        .unwrap();
 }
 
 #[test]
@@ -750,27 +791,6 @@ fn a_failed_directory_ends_its_leaderships() {
     life.roles.try_recv().unwrap();
     life.reconciler.reconcile(image(2, &created(TOPIC, 4)), NOW);
     assert!(life.roles.try_recv().is_err(), "it does not lead again");
-}
-
-#[tokio::test]
-async fn with_flush_messages_1_an_acknowledged_record_survives_power_loss() {
-    for seed in 0..50 {
-        let disk = Arc::new(FaultDisk::new(seed));
-        let mut life = BrokerProcess::begin(&disk);
-        life.reconciler.reconcile(image(1, &flush(0)), NOW);
-        let replica = life.replica(TOPIC);
-        let appended = replica.append(LeaderAppend { records: record("a"), acks: Acks::All }, NOW).unwrap();
-        // The sync may finish before `append` returns.
-        if let Some(pending) = appended.pending {
-            pending.await.unwrap();
-        }
-        assert_eq!(replica.published_offsets().high_watermark, 1);
-        drop((replica, life));
-        disk.crash();
-        let mut life = BrokerProcess::begin(&disk);
-        life.reconciler.reconcile(image(2, &flush(1)), NOW);
-        assert_eq!(life.replica(TOPIC).published_offsets().log_end, 1, "seed {seed}");
-    }
 }
 
 #[test]

@@ -24,7 +24,7 @@ struct MovingReplica {
     replica: Arc<Replica>,
     /// All records below were acknowledged.
     acknowledged: Offset,
-    /// All records below were acknowledged and synced.
+    /// All records below were committed.
     durable: Offset,
     /// The records that a consumer has read.
     consumed: Bytes,
@@ -41,17 +41,20 @@ impl MovingReplica {
         MovingReplica { disk, env, life, replica, acknowledged: 0, durable: 0, consumed: Bytes::new() }
     }
 
-    /// Produces a few records, and syncs at random.
+    /// Produces a few records, and commits or syncs them at random.
     fn serve(&mut self, rng: &mut Rng) {
         (0..rng.below(4)).for_each(|_| _ = append(&self.replica, "a record"));
-        if rng.one_in(2) && self.replica.request_flush() {
-            self.replica.flush();
+        if rng.one_in(2) {
+            self.life.commit();
+        }
+        if rng.one_in(4) {
+            // Fails after a power cut.
+            let _ = self.replica.sync();
         }
         let marks = self.replica.published_offsets();
         if marks.leads {
             self.acknowledged = self.acknowledged.max(marks.acknowledged_end);
-            let synced = self.replica.reader().view().synced_end_offset;
-            self.durable = self.durable.max(synced.min(marks.acknowledged_end));
+            self.durable = self.durable.max(marks.high_watermark);
         }
         if let Some(consumed) = read(&self.replica) {
             self.consumed = consumed;
@@ -107,6 +110,7 @@ fn read(replica: &Replica) -> Option<Bytes> {
 fn crash_during_move(seed: u64) {
     let mut rng = Rng::new(seed);
     let mut moving = MovingReplica::begin(seed);
+    moving.life.pace(CommitPace::Held);
     moving.serve(&mut rng);
     let loses_power = rng.one_in(2);
     if loses_power {
@@ -138,7 +142,7 @@ fn crash_during_move(seed: u64) {
     assert!(end >= kept, "seed {seed}: acknowledged up to {kept}, but the log ends at {end}");
     let found = read(&replica).expect("the log is readable");
     let len = found.len().min(consumed.len());
-    assert!(found[..len] == consumed[..len] && (loses_power || len == consumed.len()), "seed {seed}");
+    assert!(found[..len] == consumed[..len] && len == consumed.len(), "seed {seed}");
     let dirs = life.dirs.all().iter().flat_map(|dir| dir.partitions().unwrap());
     let kinds: Vec<DirKind> = dirs.map(|dir| dir.kind).filter(|kind| *kind != DirKind::Delete).collect();
     assert!(kinds == [DirKind::Current], "seed {seed}: {kinds:?}");
@@ -174,6 +178,25 @@ fn clients_do_not_notice_the_switch_to_the_new_directory() {
     );
     let old = Released { topic: TOPIC, partition: 0, directory: Uuid::from_u128(1) };
     assert_eq!(confirmed.replicas, [old]);
+}
+
+#[test]
+fn commits_resume_in_the_new_directory_after_one_has_failed_in_the_old() {
+    let mut moving = MovingReplica::begin(1);
+    moving.life.pace(CommitPace::Held);
+    append(&moving.replica, "before").unwrap();
+    moving.disk.set_max_open(0);
+    moving.life.pace(CommitPace::Inline);
+    moving.disk.heal();
+    moving.life.table.moves().ask(&moving.replica, &moving.life.dirs.all()[1]).unwrap();
+    let replica_move = moving.running_move().unwrap();
+    replica_move.copy_some(&moving.env, 1000).unwrap();
+    moving.replica.begin_shadow(&replica_move.copy);
+    assert!(moving.replica.complete_copy().unwrap());
+    replica_move.publish(&moving.env, &moving.life.table).unwrap();
+    moving.life.reconciler.reconcile(placed_in(2, 1), NOW);
+    let offset = append(&moving.replica, "after").unwrap();
+    assert_eq!(moving.replica.published_offsets().high_watermark, offset + 1);
 }
 
 #[test]

@@ -25,7 +25,7 @@ pub(super) fn truth(leader: i32, epoch: i32, isr: &[i32]) -> DecidedPartition {
         isr: isr.iter().copied().map(BrokerId).collect(),
         elr: vec![],
         brokers,
-        flush: false,
+        caches_writes: false,
     }
 }
 
@@ -90,19 +90,18 @@ fn log_start_after_fetch(replica: &Arc<Replica>, leader_start: Offset) -> (Offse
     (position.log_start, position.is_log_start_checkpointed)
 }
 
-#[tokio::test]
-async fn pending_records_are_synced_after_a_change_to_flush_messages_1() {
+#[test]
+fn pending_records_are_committed_after_write_caching_ends() {
     let mut life = BrokerProcess::begin(&Arc::new(FaultDisk::new(20)));
-    life.reconciler.reconcile(truth(1, 0, &[1, 2]).image(0), NOW);
+    life.reconciler.reconcile(DecidedPartition { caches_writes: true, ..truth(1, 0, &[1, 2]) }.image(0), NOW);
     let replica = life.replica(TOPIC);
-    let append = LeaderAppend { records: record("a"), acks: Acks::All };
-    let pending = replica.append(append, NOW).unwrap().pending.expect("broker 2 lacks it");
-    let synced = DecidedPartition { flush: true, partition_epoch: PartitionEpoch(1), ..truth(1, 0, &[1, 2]) };
-    life.reconciler.reconcile(synced.image(1), NOW);
-    let wanted = ReadPosition { offset: 1, ..first_read().wanted };
-    replica.read_as_follower(FollowerRead { wanted, ..first_read() }, NOW.mono).found.unwrap();
-    let committed = tokio::time::timeout(common::testing::hang_limit(), pending).await;
-    assert_eq!(committed, Ok(Ok(())), "the record is not synced");
+    life.pace(CommitPace::Held);
+    append(&replica, "a").unwrap();
+    life.reconciler.reconcile(truth(1, 0, &[1, 2]).image(1), NOW);
+    replica.read_as_follower(read_at(2, 1), NOW.mono).found.unwrap();
+    assert_eq!(replica.published_offsets().high_watermark, 0);
+    life.commit();
+    assert_eq!(replica.published_offsets().high_watermark, 1);
 }
 
 /// The follower may have truncated records that it acknowledged in another epoch.

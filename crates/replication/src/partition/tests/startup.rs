@@ -13,15 +13,12 @@ fn stopped() -> Arc<FaultDisk> {
     disk
 }
 
-fn booted(disk: &Arc<FaultDisk>, boot_id: &str) -> BrokerProcess {
-    let mut life = BrokerProcess::begin(disk);
-    life.reconciler.detect_process_crash(boot_id);
-    life.dirs.all()[0].record_boot(boot_id, 1).unwrap();
-    life
+fn booted(disk: &Arc<FaultDisk>, mount: &str) -> BrokerProcess {
+    BrokerProcess::on_mount(disk, &["/data"], mount).0
 }
 
 fn started(disk: &Arc<FaultDisk>, changes: &[Change]) -> BrokerProcess {
-    let mut life = booted(disk, "boot");
+    let mut life = booted(disk, "mount");
     life.reconciler.reconcile(image(2, changes), NOW);
     life
 }
@@ -86,14 +83,14 @@ fn damaged_files_are_rewritten_at_startup_and_by_a_check() {
 }
 
 #[test]
-fn a_log_must_reach_its_high_watermark_only_after_a_complete_recovery_in_this_boot() {
-    for (last_boot, lost) in [("boot", Some(8..10)), ("earlier boot", None)] {
+fn a_log_must_reach_its_high_watermark_only_after_a_complete_recovery_on_this_mount() {
+    for (last_mount, lost) in [("mount", Some(8..10)), ("earlier mount", None)] {
         let disk = stopped();
-        let mut life = booted(&disk, last_boot);
+        let mut life = booted(&disk, last_mount);
         life.reconciler.reconcile(image(2, &created(TOPIC, 0)), NOW);
         drop(life);
         replace_file(&*disk, "/data/replication-offset-checkpoint".as_ref(), b"0\n1\norders 0 10\n").unwrap();
-        drop(booted(&disk, "boot"));
+        drop(booted(&disk, "mount"));
         assert_eq!(started(&disk, &created(TOPIC, 1)).replica(TOPIC).lost_tail(), lost);
     }
 }

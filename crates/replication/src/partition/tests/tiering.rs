@@ -53,7 +53,7 @@ fn led_by(leader: i32, epoch: i32, settings: &str) -> Arc<MetadataImage> {
         elr: vec![],
         // Fenced followers do not join the ISR.
         brokers: (1..=3).map(|id| (BrokerId(id), (BrokerEpoch(id.into()), id != leader))).collect(),
-        flush: false,
+        caches_writes: false,
     };
     let mut image = MetadataImage::clone(&decided.image(epoch as usize));
     for (key, value) in SETTINGS.split(' ').chain(settings.split(' ')).filter_map(|pair| pair.split_once('='))

@@ -31,7 +31,7 @@ fn send(
     appended.map(|appended| appended.base_offset).map_err(|refused| refused.code)
 }
 
-fn marker(epoch: i16, bumps_epoch: bool) -> TransactionMarker {
+pub(super) fn marker(epoch: i16, bumps_epoch: bool) -> TransactionMarker {
     let producer = ProducerIdAndEpoch { id: P, epoch };
     TransactionMarker {
         producer,

@@ -1,5 +1,5 @@
 //! One partition on three brokers, without a network. Brokers stop, crash and lose power, images arrive late, and
-//! responses arrive in any order. No acknowledged record is lost, and logs are equal below their high watermarks.
+//! responses arrive in any order. No record that was acknowledged, or below a high watermark, is lost or changes.
 
 use super::fetch::{Answer, Follower, log_of};
 use super::*;
@@ -25,7 +25,7 @@ pub(crate) struct DecidedPartition {
     pub elr: Vec<BrokerId>,
     /// The epoch of each broker, and whether it is fenced.
     pub brokers: BTreeMap<BrokerId, (BrokerEpoch, bool)>,
-    pub flush: bool,
+    pub caches_writes: bool,
 }
 
 /// A fetch response in flight.
@@ -48,6 +48,8 @@ struct Node {
     lives: u64,
     /// Index of the last decision that it has applied.
     applied: usize,
+    /// Number of power failures.
+    mount: u64,
     has_lost_power: bool,
 }
 
@@ -60,6 +62,10 @@ struct Trio {
     proposals: Vec<(BrokerId, u64, IsrChange)>,
     waiting: Vec<Waiting>,
     acknowledged: BTreeMap<Offset, String>,
+    /// The longest log that has been below a high watermark.
+    shown: Vec<(Offset, String)>,
+    /// The restarts after a power failure with a whole log.
+    kept_eligible: usize,
     produced: u64,
     next_broker_epoch: i64,
     /// The broker that lost power and has not rejoined the ISR.
@@ -101,8 +107,8 @@ impl DecidedPartition {
         };
         changes.push(Change::TopicCreated(TopicCreated { id: TOPIC, name: "orders".into() }));
         changes.push(Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition }));
-        let configs =
-            [("min.insync.replicas", "2"), ("flush.messages", if self.flush { "1" } else { "100000" })];
+        let caching = self.caches_writes.then_some(("drave.write.caching", "true"));
+        let configs = [("min.insync.replicas", "2")].into_iter().chain(caching);
         for (key, value) in configs {
             let resource = image::ConfigResource::topic("orders");
             changes.push(Change::ConfigSet(ConfigSet { resource, key: key.into(), value: value.into() }));
@@ -164,7 +170,7 @@ impl DecidedPartition {
 }
 
 impl Trio {
-    fn begin(seed: u64, flush: bool) -> Trio {
+    fn begin(seed: u64, caches_writes: bool) -> Trio {
         let truth = DecidedPartition {
             leader: Some(BrokerId(1)),
             leader_epoch: LeaderEpoch(0),
@@ -172,11 +178,11 @@ impl Trio {
             isr: BROKERS.to_vec(),
             elr: vec![],
             brokers: DecidedPartition::unfenced([1, 2, 3]),
-            flush,
+            caches_writes,
         };
         let node = |id: BrokerId| {
             let disk = Arc::new(FaultDisk::new(seed * 3 + id.0 as u64));
-            (id, Node { disk, life: None, lives: 0, applied: 0, has_lost_power: false })
+            (id, Node { disk, life: None, lives: 0, applied: 0, mount: 0, has_lost_power: false })
         };
         let mut trio = Trio {
             rng: Rng::new(seed + 1),
@@ -187,11 +193,13 @@ impl Trio {
             proposals: vec![],
             waiting: vec![],
             acknowledged: BTreeMap::new(),
+            shown: vec![],
+            kept_eligible: 0,
             produced: 0,
             next_broker_epoch: 10,
             recovering: None,
         };
-        BROKERS.iter().for_each(|id| trio.start(*id));
+        BROKERS.iter().for_each(|id| _ = trio.start(*id));
         trio
     }
 
@@ -216,25 +224,18 @@ impl Trio {
         &self.decisions[self.nodes[&id].applied]
     }
 
-    fn start(&mut self, id: BrokerId) {
-        let newest = self.decisions.len() - 1;
+    /// Starts a process. Returns whether it shows that its log has every committed record.
+    fn start(&mut self, id: BrokerId) -> bool {
+        let (newest, epoch) = (self.decisions.len() - 1, self.truth().brokers[&id].0);
         let node = self.nodes.get_mut(&id).unwrap();
-        node.life = Some(BrokerProcess::of(id.0, &node.disk, &["/data"], || {}));
+        let mut life = BrokerProcess::unregistered(id.0, &node.disk, &["/data"], JOURNAL_FILE_BYTES, || {});
+        life.pace(CommitPace::Held);
+        let intact = life.register(&node.mount.to_string(), epoch.0);
+        node.life = Some(life);
         node.lives += 1;
         self.apply(id, newest);
-        self.await_first_sync(id);
-        // Marks a sync as running, so that later ones happen only as steps of this test.
-        self.replica(id).unwrap().request_flush();
-    }
-
-    /// A new leader syncs recovered records on another thread, which holds a reference to the replica until it is done.
-    fn await_first_sync(&mut self, id: BrokerId) {
-        let replica = self.replica(id).unwrap();
-        let roles = &mut self.nodes.get_mut(&id).unwrap().life.as_mut().unwrap().roles;
-        while roles.try_recv().is_ok() {}
-        while Arc::strong_count(&replica) > 2 {
-            std::thread::yield_now();
-        }
+        let crashed = self.nodes[&id].life.as_ref().unwrap().vouch();
+        !intact.is_empty() && crashed.is_empty()
     }
 
     fn apply(&mut self, id: BrokerId, applied: usize) {
@@ -245,39 +246,45 @@ impl Trio {
     }
 
     fn crash(&mut self, id: BrokerId, loses_power: bool) {
+        self.check();
+        self.settle_waits();
         let node = self.nodes.get_mut(&id).unwrap();
         node.life = None;
         if loses_power {
             node.disk.crash();
+            node.mount += 1;
             node.has_lost_power = true;
         }
         let nth = self.rng.below(2);
         self.decide(|truth| truth.fence(id, nth));
-        if loses_power && !self.truth().flush {
+        if loses_power && self.truth().caches_writes {
             self.recovering = Some(id);
         }
     }
 
-    /// Restarts a broker with a new epoch. After a power failure it is not eligible. Without a leader, one is elected.
+    /// Restarts a broker with a new epoch. It stays eligible if its log is whole. Without a leader, one is elected.
     fn restart(&mut self, id: BrokerId) {
         self.next_broker_epoch += 1;
-        let epoch = self.next_broker_epoch;
-        let is_unclean = std::mem::take(&mut self.nodes.get_mut(&id).unwrap().has_lost_power);
+        let epoch = BrokerEpoch(self.next_broker_epoch);
+        self.decide(|truth| truth.brokers.insert(id, (epoch, true)));
+        let is_whole = self.start(id);
         self.decide(|truth| {
-            truth.elr.retain(|member| *member != id || !is_unclean);
-            truth.brokers.insert(id, (BrokerEpoch(epoch), false));
+            truth.elr.retain(|member| *member != id || is_whole);
+            truth.brokers.insert(id, (epoch, false));
             if truth.leader.is_none() {
                 truth.elect(0);
             }
         });
-        self.start(id);
+        let has_lost_power = std::mem::take(&mut self.nodes.get_mut(&id).unwrap().has_lost_power);
+        self.kept_eligible += usize::from(has_lost_power && is_whole);
+        self.apply(id, self.decisions.len() - 1);
     }
 
-    /// Without `flush.messages=1`, one broker at a time may lose power, and another in the ISR must be running.
+    /// With write caching, one broker at a time may lose power, and another in the ISR must be running.
     fn may_lose_power(&self, id: BrokerId) -> bool {
         let others =
             self.truth().isr.iter().filter(|member| **member != id && self.nodes[member].life.is_some());
-        self.truth().flush || (self.recovering.is_none() && others.count() > 0)
+        !self.truth().caches_writes || (self.recovering.is_none() && others.count() > 0)
     }
 
     fn produce(&mut self) {
@@ -311,10 +318,18 @@ impl Trio {
         }
     }
 
-    fn sync(&self, id: BrokerId) {
-        if let Some(replica) = self.replica(id) {
-            replica.flush();
-            replica.request_flush();
+    fn commit(&mut self, id: BrokerId) {
+        self.nodes[&id].life.iter().for_each(BrokerProcess::commit);
+        self.settle_waits();
+    }
+
+    /// The periodic sync, or else the checkpoints.
+    fn maintain(&mut self, id: BrokerId) {
+        let Some(life) = &self.nodes[&id].life else { return };
+        if self.rng.one_in(2) {
+            life.replica(TOPIC).sync().unwrap();
+        } else {
+            checkpoint::write(&life.table, &life.dirs.all()[0], checkpoint::ALL).unwrap();
         }
     }
 
@@ -376,13 +391,14 @@ impl Trio {
     fn step(&mut self) {
         let id = BROKERS[self.rng.below(3)];
         match self.rng.below(60) {
-            0..10 => self.produce(),
+            0..7 => self.produce(),
             10..26 => self.send_fetch(id),
             26..40 if !self.answers.is_empty() => {
                 let nth = self.rng.below(self.answers.len());
                 self.deliver(nth);
             }
-            40..43 => self.sync(id),
+            7..10 | 40..43 => self.commit(id),
+            43 if self.rng.one_in(3) => self.maintain(id),
             43 => self.tick(300),
             44..47 => {
                 let arrives = !self.rng.one_in(4);
@@ -405,6 +421,10 @@ impl Trio {
                 close(self.nodes[&id].life.as_ref().unwrap());
                 self.crash(id, false);
             }
+            57 if !self.truth().caches_writes && self.rng.one_in(8) => {
+                BROKERS.iter().for_each(|id| self.crash(*id, true));
+                BROKERS.iter().for_each(|id| self.restart(*id));
+            }
             57 => {
                 let nth = self.rng.below(2);
                 self.decide(|truth| truth.elect(nth));
@@ -423,8 +443,12 @@ impl Trio {
         }
         for _ in 0..200 {
             let newest = self.decisions.len() - 1;
-            BROKERS.iter().for_each(|id| self.apply(*id, newest));
-            BROKERS.iter().for_each(|id| self.sync(*id));
+            for id in BROKERS {
+                if self.nodes[&id].applied < newest {
+                    self.apply(id, newest);
+                }
+            }
+            BROKERS.iter().for_each(|id| self.commit(*id));
             BROKERS.iter().for_each(|id| self.send_fetch(*id));
             while !self.answers.is_empty() {
                 self.deliver(0);
@@ -436,13 +460,12 @@ impl Trio {
         }
     }
 
-    fn check(&self) {
-        let live: Vec<_> = BROKERS.into_iter().filter_map(|id| self.replica(id)).collect();
-        let logs: Vec<_> =
-            live.iter().map(|replica| log_of(replica, replica.published_offsets().high_watermark)).collect();
-        for (a, b) in logs.iter().flat_map(|a| logs.iter().map(move |b| (a, b))) {
-            let shared = a.len().min(b.len());
-            assert_eq!(a[..shared], b[..shared], "logs differ below their high watermarks");
+    fn check(&mut self) {
+        for replica in Vec::from_iter(BROKERS.into_iter().filter_map(|id| self.replica(id))) {
+            let log = log_of(&replica, replica.published_offsets().high_watermark);
+            let shared = log.len().min(self.shown.len());
+            assert_eq!(log[..shared], self.shown[..shared], "logs differ below their high watermarks");
+            self.shown.extend_from_slice(&log[shared..]);
         }
     }
 
@@ -458,6 +481,7 @@ impl Trio {
             assert_eq!(replica.conflict(), None);
             assert_eq!(self.nodes[&id].life.as_ref().unwrap().table.data_losses().all(), []);
             let log = log_of(&replica, end);
+            assert_eq!(log, self.shown, "on broker {id}");
             for (offset, value) in &self.acknowledged {
                 let found = log.iter().find(|(at, _)| at == offset).map(|(_, value)| value);
                 assert_eq!(found, Some(value), "acknowledged at {offset}, on broker {id}");
@@ -466,8 +490,9 @@ impl Trio {
     }
 }
 
-fn run(seed: u64, flush: bool) -> usize {
-    let mut trio = Trio::begin(seed, flush);
+/// Returns the number of acknowledged records, and of the logs that were whole after a power failure.
+fn run(seed: u64, caches_writes: bool) -> (usize, usize) {
+    let mut trio = Trio::begin(seed, caches_writes);
     for _ in 0..60 {
         (0..10).for_each(|_| trio.step());
         trio.check();
@@ -475,27 +500,26 @@ fn run(seed: u64, flush: bool) -> usize {
     trio.heal();
     trio.check();
     trio.check_healed();
-    trio.acknowledged.len()
+    (trio.acknowledged.len(), trio.kept_eligible)
 }
 
-/// Syncs requested by a start run on the threads of a runtime. All others are steps of the test.
-fn run_seeds(seeds: std::ops::Range<u64>, flush: bool) {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let _entered = runtime.enter();
-    let mut acknowledged = 0;
+fn run_seeds(seeds: std::ops::Range<u64>, caches_writes: bool) {
+    let (mut acknowledged, mut kept_eligible) = (0, 0);
     for seed in seeds {
-        let ran = std::panic::catch_unwind(|| run(seed, flush));
-        acknowledged += ran.unwrap_or_else(|_| panic!("seed {seed}, flush {flush}"));
+        let ran = std::panic::catch_unwind(|| run(seed, caches_writes));
+        let ran = ran.unwrap_or_else(|_| panic!("seed {seed}, write caching {caches_writes}"));
+        (acknowledged, kept_eligible) = (acknowledged + ran.0, kept_eligible + ran.1);
     }
     assert!(acknowledged > 0, "the test needs acknowledged records");
+    assert_eq!(kept_eligible == 0, caches_writes, "only synced logs stay eligible after a power failure");
 }
 
 #[test]
-fn acknowledged_records_survive_the_power_loss_of_one_broker() {
-    run_seeds(0..25, false);
-}
-
-#[test]
-fn with_flush_messages_1_acknowledged_records_survive_any_power_loss() {
+fn with_write_caching_acknowledged_records_survive_the_power_loss_of_one_broker() {
     run_seeds(0..25, true);
+}
+
+#[test]
+fn acknowledged_records_survive_any_power_loss() {
+    run_seeds(0..25, false);
 }

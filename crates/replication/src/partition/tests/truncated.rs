@@ -121,7 +121,7 @@ fn leaderless() -> Arc<MetadataImage> {
 #[test]
 fn a_damaged_epoch_in_the_last_batch_is_truncated_before_an_election() {
     let disk = Arc::new(FaultDisk::new(1));
-    drop(follower(&disk));
+    follower(&disk).expire_journal();
     let file = disk.open(format!("/data/orders-0/{:020}.log", 0).as_ref(), Open::Write).unwrap();
     file.write_at(&[IoSlice::new(&[1])], 4 * batch_at(0).len() as u64 + 13).unwrap();
     file.sync().unwrap();
@@ -135,7 +135,7 @@ fn a_damaged_epoch_in_the_last_batch_is_truncated_before_an_election() {
 fn the_last_leader_ends_the_wait_unless_it_has_truncated_intact_batches() {
     for (damaged, is_torn) in [(4, true), (2, false)] {
         let disk = Arc::new(FaultDisk::new(1));
-        drop(follower(&disk));
+        follower(&disk).expire_journal();
         let file = disk.open(format!("/data/orders-0/{:020}.log", 0).as_ref(), Open::Write).unwrap();
         file.write_at(&[IoSlice::new(b"X")], (damaged + 1) * batch_at(0).len() as u64 - 2).unwrap();
         file.sync().unwrap();

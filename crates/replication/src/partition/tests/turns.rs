@@ -7,6 +7,7 @@
 //!   fetchers     replicate in both directions
 //!   consumer     reads from both brokers
 //! ```
+//! The thread that finds a committer idle runs it.
 
 use super::fetch::{log_of, values, wanted};
 use super::trio::DecidedPartition;
@@ -54,7 +55,7 @@ fn truth(leader: Option<i32>, epoch: usize) -> DecidedPartition {
         isr: vec![BrokerId(1), BrokerId(2)],
         elr: vec![],
         brokers: DecidedPartition::unfenced([1, 2, 3]),
-        flush: false,
+        caches_writes: false,
     }
 }
 
@@ -97,7 +98,9 @@ impl Pair {
     fn fetch(&self, follower: &Broker) {
         let leader = self.broker(3 - follower.id);
         let epoch = follower.replica.published_offsets().leader_epoch;
-        let Ok(position) = follower.replica.position(epoch) else { return };
+        let position = follower.replica.position(epoch).ok();
+        // Another thread may still be committing the log.
+        let Some(position) = position.filter(|position| position.may_acknowledge) else { return };
         let wanted = wanted(position, epoch);
         let (from, broker_epoch) = registered((follower.id, follower.id.into()));
         let read = FollowerRead { from, broker_epoch, wanted, max_bytes: 1000, ..first_read() };

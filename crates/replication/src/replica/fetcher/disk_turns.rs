@@ -32,10 +32,15 @@ impl FollowedPartition {
 }
 
 impl<L: LeaderConnections> Fetcher<L> {
+    pub(super) fn check_again_soon(&mut self) {
+        self.throttled_until =
+            self.throttled_until.into_iter().chain([Instant::now() + CHECK_INTERVAL]).min();
+    }
+
     /// Some partitions are left out of the next fetch. The leader must judge them by their lag, not by their silence.
     pub(super) fn wait_for_disk(&mut self) {
         let now = Instant::now();
-        self.throttled_until = self.throttled_until.into_iter().chain([now + CHECK_INTERVAL]).min();
+        self.check_again_soon();
         self.next_stream = Some(now + STREAM_DELAY);
         if self.disk_reported_at.is_none_or(|at| now - at >= REPORT_INTERVAL) {
             self.disk_reported_at = Some(now);

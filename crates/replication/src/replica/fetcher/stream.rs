@@ -1,13 +1,17 @@
 //! Receives records as a stream, while they are all that the fetcher has to handle. [`LeaderStream`] is the other side.
 //!
+//! The follower confirms each frame once it is appended, so that the leader goes on sending, and acknowledges the
+//! records when they are durable.
+//!
 //! A partition that starts or stops to follow, leaves the ISR, or has an error ends the stream, and so does a saturated
-//! disk or the end of the login. The connection closes then, because further frames may be on their way, and all
-//! partitions are fetched again.
+//! or stalled disk, or the end of the login. The connection closes then, because further frames may be on their way,
+//! and all partitions are fetched again.
 //!
 //! [`LeaderStream`]: crate::replica::LeaderStream
 
 use super::transfer::{InterruptedBy, Transfer};
 use super::{Fetcher, RESPONSE_GRACE};
+use crate::partition::changes::WakeUps;
 use crate::partition::replica::{FetchPosition, FetchedAt, LeaderOffsets, Replica};
 use crate::replica::leader_connection::{LeaderConnection, LeaderConnections};
 use bytes::{Bytes, BytesMut};
@@ -26,6 +30,8 @@ use transport::wire::replica_stream::{
 /// A start names all partitions, and the leader may refuse it.
 const MIN_START_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_START_INTERVAL: Duration = Duration::from_secs(1);
+/// The leader keeps a follower in the ISR while it receives frames, which one with a hanging disk must therefore stop.
+const MAX_COMMIT_STALL: Duration = Duration::from_millis(500);
 
 /// The end of a stream.
 #[derive(Debug, PartialEq, Eq)]
@@ -45,6 +51,8 @@ struct ReceivedPartition {
     /// The last position that the leader was sent.
     log_end: Offset,
     log_start: Offset,
+    /// The log has further records, which are not durable yet.
+    awaits_commit: bool,
 }
 
 impl<L: LeaderConnections> Fetcher<L> {
@@ -99,6 +107,7 @@ impl<L: LeaderConnections> Fetcher<L> {
                 notifier_number: followed.number,
                 log_end: target.offset,
                 log_start: target.log_start,
+                awaits_commit: false,
             };
             // The limit for catching up must not outlast it.
             let target = ReplicaFetchTarget { max_bytes: self.context.settings.fetch_max_bytes, ..*target };
@@ -126,8 +135,7 @@ impl<L: LeaderConnections> Fetcher<L> {
     ) -> StreamEnd {
         let mut ends = vec![];
         let mut request = BytesMut::new();
-        let mut frames = 0;
-        let mut has_synced = false;
+        let (mut frames, mut awaited) = (0, 0);
         loop {
             request.clear();
             encode_confirmation(&mut request, frames, &ends);
@@ -136,103 +144,110 @@ impl<L: LeaderConnections> Fetcher<L> {
                 return StreamEnd::Fetch;
             }
             frames = 0;
-            // Frames that have arrived together are acknowledged together, with one packet.
-            while frames == 0 || connection.has_response() {
-                if let Err(end) = self.receive_frame(&mut connection, partitions, timeout).await {
-                    return end;
-                }
-                frames += 1;
-                if has_synced {
-                    // All frames that arrived during one sync share the next.
-                    connection.read_arrived();
+            while frames == 0 && ends.is_empty() {
+                frames = match self.receive_frames(&mut connection, partitions, awaited > 0, timeout).await {
+                    Ok(frames) => frames,
+                    Err(end) => return end,
+                };
+                // This also finds new roles. The leader relies on that for its proof that it still leads.
+                if !self.deferred.is_empty()
+                    || self.acknowledge_changes(partitions, &mut ends, &mut awaited).await.is_none()
+                {
+                    return StreamEnd::Fetch;
                 }
             }
-            if !self.deferred.is_empty() {
-                return StreamEnd::Fetch;
-            }
-            // This also finds new roles. The leader relies on that for its proof that it still leads.
-            let Some(synced) = self.acknowledge_changes(partitions, &mut ends).await else {
-                return StreamEnd::Fetch;
-            };
-            has_synced = synced;
         }
     }
 
-    /// Waits for the next frame, and appends its records.
-    async fn receive_frame(
+    /// Waits for a frame, or else for a commit if it `awaits_commit`. Appends the frames that have arrived together,
+    /// which one packet confirms, and returns their number.
+    async fn receive_frames(
         &mut self,
         connection: &mut L::Connection,
         partitions: &[ReceivedPartition],
+        awaits_commit: bool,
         timeout: Duration,
-    ) -> Result<(), StreamEnd> {
-        let transfer = Transfer::default();
-        let report = || (self.reporter)(self.context.progress(&self.session, &self.partitions, &transfer));
-        let response = tokio::select! {
-            biased;
-            () = transfer.interrupted(InterruptedBy::AnyCommand, &mut self.commands, &mut self.deferred) => {
-                return Err(StreamEnd::Fetch);
+    ) -> Result<u32, StreamEnd> {
+        let mut frames = 0;
+        while frames == 0 || connection.has_response() {
+            let transfer = Transfer::default();
+            let report =
+                || (self.reporter)(self.context.progress(&self.session, &self.partitions, &transfer));
+            let response = tokio::select! {
+                biased;
+                () = transfer.interrupted(InterruptedBy::AnyCommand, &mut self.commands, &mut self.deferred) => {
+                    return Err(StreamEnd::Fetch);
+                }
+                () = self.notifier.changed(), if awaits_commit && frames == 0 => return Ok(0),
+                response = connection.receive(timeout, !awaits_commit, &report) => response,
+            };
+            match response.and_then(StreamFrame::decode) {
+                Some(StreamFrame::Parts(parts)) => {
+                    self.append_parts(partitions, &parts).ok_or(StreamEnd::Fetch)?
+                }
+                Some(StreamFrame::End) => return Err(StreamEnd::Fetch),
+                None => return Err(StreamEnd::Failed),
             }
-            response = connection.receive(timeout, &report) => response,
-        };
-        match response.and_then(StreamFrame::decode) {
-            Some(StreamFrame::Parts(parts)) => self.append_parts(partitions, &parts).ok_or(StreamEnd::Fetch),
-            Some(StreamFrame::End) => Err(StreamEnd::Fetch),
-            None => Err(StreamEnd::Failed),
+            frames += 1;
         }
+        Ok(frames)
     }
 
     /// Appends the records of a frame. `None` if a partition has to be fetched.
     fn append_parts(&mut self, partitions: &[ReceivedPartition], parts: &[StreamPart<Bytes>]) -> Option<()> {
         let now = self.context.clock.now();
+        // Dropped last, so that one commit covers the frame.
+        let mut wake_ups = WakeUps::default();
         for &StreamPart { number, log_end, high_watermark, log_start, ref records } in parts {
             let ReceivedPartition { replica, epoch, .. } = partitions.get(number as usize)?;
             self.context.charge_throttle(replica, records.len());
             let fetched_at = FetchedAt { epoch: *epoch, offset: log_end };
             let offsets = LeaderOffsets { high_watermark, log_start };
-            if let Err(code) = replica.append_fetched(fetched_at, records, offsets, now) {
+            if let Err(code) = replica.append_streamed(fetched_at, records, offsets, now, &mut wake_ups) {
                 self.back_off(replica.id(), code);
                 return None;
             }
         }
         // The partitions of a fetcher share their log directory.
         let Some(part) = parts.first() else { return Some(()) };
-        let dir = partitions[part.number as usize].replica.dir();
-        let takes_turns = dir.space().write_back().is_rationed(WritePriority::InSyncReplica);
-        (!takes_turns).then_some(())
+        let replica = &partitions[part.number as usize].replica;
+        let takes_turns = replica.dir().space().write_back().is_rationed(WritePriority::InSyncReplica);
+        (!takes_turns && replica.commit_stall() < MAX_COMMIT_STALL).then_some(())
     }
 
-    /// Adds the partitions whose log has changed to `ends`, once the change is as durable as it has to be. Returns
-    /// whether that took a sync, or `None` if a partition has to be fetched.
+    /// Adds the partitions with a new position to `ends`, and updates the number of those whose commit is `awaited`.
+    /// `None` if a partition has to be fetched.
     async fn acknowledge_changes(
         &mut self,
         partitions: &mut [ReceivedPartition],
         ends: &mut Vec<StreamAcknowledgement>,
-    ) -> Option<bool> {
-        let mut unsynced = vec![];
+        awaited: &mut usize,
+    ) -> Option<()> {
+        let mut new_starts = vec![];
         for dirty in self.notifier.drain_dirty() {
             let found = partitions.binary_search_by_key(&dirty, |partition| partition.notifier_number);
             let Ok(number) = found else { continue };
-            match partitions[number].position()? {
-                position if is_durable(&position) => {
-                    ends.extend(partitions[number].move_to(position, number))
-                }
-                _ => unsynced.push(number),
+            let position = partitions[number].position()?;
+            if position.is_log_start_checkpointed {
+                ends.extend(partitions[number].move_to(position, number, awaited));
+            } else {
+                new_starts.push(number);
             }
         }
-        if unsynced.is_empty() {
-            return Some(false);
+        if new_starts.is_empty() {
+            return Some(());
         }
-        let ids: Vec<_> = unsynced.iter().map(|number| partitions[*number].replica.id()).collect();
-        self.sync(&ids).await;
-        for number in unsynced {
-            let position = partitions[number].position().filter(|position| position.may_acknowledge)?;
+        let ids: Vec<_> = new_starts.iter().map(|number| partitions[*number].replica.id()).collect();
+        self.store_log_starts(&ids).await;
+        for number in new_starts {
+            let position = partitions[number].position()?;
             if !position.is_log_start_checkpointed {
                 // It is checked again after the next frame.
                 partitions[number].replica.published().mark_dirty();
             }
-            ends.extend(partitions[number].move_to(position, number));
+            ends.extend(partitions[number].move_to(position, number, awaited));
         }
-        Some(true)
+        Some(())
     }
 }
 
@@ -242,17 +257,20 @@ impl ReceivedPartition {
     }
 
     /// The acknowledgement of `position`, unless the leader has it.
-    fn move_to(&mut self, position: FetchPosition, number: usize) -> Option<StreamAcknowledgement> {
-        let FetchPosition { offset: log_end, log_start, .. } = position;
+    fn move_to(
+        &mut self,
+        position: FetchPosition,
+        number: usize,
+        awaited: &mut usize,
+    ) -> Option<StreamAcknowledgement> {
+        let FetchPosition { offset, promised_end: log_end, log_start, .. } = position;
+        *awaited -= usize::from(self.awaits_commit);
+        self.awaits_commit = log_end < offset;
+        *awaited += usize::from(self.awaits_commit);
         let is_new = (log_end, log_start) != (self.log_end, self.log_start);
         (self.log_end, self.log_start) = (log_end, log_start);
         is_new.then_some(StreamAcknowledgement { number: number as u32, log_end, log_start })
     }
-}
-
-/// Whether nothing has to be written before the leader is sent this position.
-fn is_durable(position: &FetchPosition) -> bool {
-    position.may_acknowledge && position.is_log_start_checkpointed
 }
 
 fn next_start_interval(last: Duration, streamed: Duration) -> Duration {

@@ -10,6 +10,10 @@ impl AlterIsr for UnappliedImage {
         self.0.lock().extend(changes.iter().map(|(_, change)| change.clone()));
         Ok(accepted(&changes, self.1))
     }
+
+    async fn hand_over(&self, _: Vec<FailedLog>) -> Result<(), ErrorCode> {
+        panic!("no disk hangs")
+    }
 }
 
 fn accepted(changes: &[(TopicPartition, IsrChange)], image_index: u64) -> isr::IsrResponse {
@@ -28,6 +32,10 @@ impl AlterIsr for LostResponse {
             return Err(ErrorCode::RequestTimedOut);
         }
         Ok(accepted(&changes, 0))
+    }
+
+    async fn hand_over(&self, _: Vec<FailedLog>) -> Result<(), ErrorCode> {
+        panic!("no disk hangs")
     }
 }
 

@@ -41,17 +41,24 @@ async fn a_damaged_epoch_in_the_last_batch_does_not_stop_a_follower() {
 /// it, but a sync of that directory hangs.
 #[tokio::test]
 async fn a_hanging_log_directory_delays_only_its_own_partitions() {
-    let truth = DecidedPartition { flush: true, ..truth(1, 0, &[1, 2]) };
+    let truth = truth(1, 0, &[1, 2]);
     let life = broker(1, std::slice::from_ref(&truth));
     let (leader, _inbox) = lead(&life);
     let disk = Arc::new(FaultDisk::new(2));
     let mut follower = BrokerProcess::of(2, &disk, &["/data", "/more"], || {});
     follower.reconciler.reconcile(with_second_partition(&truth), NOW);
     let second = follower.table.get(TopicPartition { topic: TOPIC, partition: 1 }).unwrap();
-    let fetched_at = FetchedAt { epoch: LeaderEpoch(0), offset: 0 };
-    let offsets = LeaderOffsets { high_watermark: 0, log_start: 0 };
-    second.append_fetched(fetched_at, &batch("a").to_bytes(), offsets, NOW).unwrap();
+    // The first commit of a log creates a file under the replica's lock.
+    for (offset, pace) in [(0, CommitPace::Inline), (1, CommitPace::Held)] {
+        follower.pace(pace);
+        let mut stored = batch("a");
+        stored.assign(offset, LeaderEpoch(0));
+        let fetched_at = FetchedAt { epoch: LeaderEpoch(0), offset };
+        let offsets = LeaderOffsets { high_watermark: 0, log_start: 0 };
+        second.append_fetched(fetched_at, &stored.to_bytes(), offsets, NOW).unwrap();
+    }
     let _hang = disk.hang("/more");
+    follower.pace(CommitPace::Threads);
     let _fetchers = follow(2, &mut follower, &leader);
     leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     reaches(&follower, 1).await;
@@ -106,6 +113,59 @@ async fn a_slow_truncation_does_not_stop_the_fetches_of_other_partitions() {
     until(|| leader.1.load(Ordering::Relaxed)).await;
     drop(hang);
     reaches(&follower, 1).await;
+}
+
+/// Has no records, and notes the partitions of the last request with their offsets.
+#[derive(Clone, Default)]
+struct NotingLeader(Arc<Mutex<BTreeMap<i32, Offset>>>);
+
+impl LeaderConnections for NotingLeader {
+    type Connection = NotingLeader;
+    fn connect(&self, _to: BrokerId) -> Option<NotingLeader> {
+        Some(self.clone())
+    }
+}
+
+impl LeaderConnection for NotingLeader {
+    async fn call(
+        &mut self,
+        _: i16,
+        _: i16,
+        mut body: Bytes,
+        _: Duration,
+        _: OnProgress<'_>,
+    ) -> Option<Bytes> {
+        let request = FetchRequest::decode(&mut body, VERSION).unwrap();
+        *self.0.lock() =
+            request.topics[0].partitions.iter().map(|it| (it.partition, it.fetch_offset)).collect();
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let frame = FetchReply::default().encode(0, VERSION);
+        Some(transport::wire::RecordChunks(frame.0).read().unwrap().slice(HEADER..))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_leaves_out_only_the_partition_that_is_not_durable() {
+    let leader = NotingLeader::default();
+    let mut image = (*truth(1, 0, &[1, 2]).image(0)).clone();
+    let first = image.topics.by_id(TOPIC).unwrap().partition(0).unwrap();
+    let partition = PartitionImage { index: 1, ..PartitionImage::clone(first) };
+    image.apply_all(&[Change::PartitionChanged(PartitionChanged { topic: TOPIC, partition })]).unwrap();
+    let mut follower = broker(2, &[]);
+    follower.reconciler.reconcile(Arc::new(image), NOW);
+    follower.pace(CommitPace::Held);
+    let _fetchers = follow_by(leader.clone(), Arc::default(), Clock::start(), 2, &mut follower);
+    let named_soon = async || {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        Vec::from_iter(leader.0.lock().clone())
+    };
+    assert_eq!(named_soon().await, [(0, 0), (1, 0)]);
+    let fetched_at = FetchedAt { epoch: LeaderEpoch(0), offset: 0 };
+    let offsets = LeaderOffsets { high_watermark: 0, log_start: 0 };
+    follower.replica(TOPIC).append_fetched(fetched_at, &batch("a").to_bytes(), offsets, NOW).unwrap();
+    assert_eq!(named_soon().await, [(1, 0)]);
+    follower.commit();
+    assert_eq!(named_soon().await, [(0, 1), (1, 0)]);
 }
 
 #[tokio::test]

@@ -209,7 +209,7 @@ impl LeaderConnection for StreamingConnection {
         true
     }
 
-    async fn receive(&mut self, _timeout: Duration, _: OnProgress<'_>) -> Option<Bytes> {
+    async fn receive(&mut self, _timeout: Duration, _may_block: bool, _: OnProgress<'_>) -> Option<Bytes> {
         Some(self.stream.as_mut().unwrap().receive().await)
     }
 
@@ -280,6 +280,45 @@ async fn frames_that_arrive_together_are_acknowledged_with_one_write() {
         assert_eq!(follower.replica(TOPIC).published_offsets().log_end, 1 + 2 * round);
         assert_eq!(leader.writes.load(Ordering::Relaxed), writes + 1);
     }
+}
+
+#[tokio::test]
+async fn a_follower_appends_while_its_commit_is_held_and_acknowledges_afterwards() {
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1, 2])]));
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let _fetchers = leader.follow(&mut follower);
+    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
+    // No frame becomes due by time.
+    tokio::time::pause();
+    follower.pace(CommitPace::Held);
+    let (fetches, offsets) =
+        (leader.fetches.load(Ordering::Relaxed), || leader.leader.replica.published_offsets());
+    for end in 1..=10 {
+        leader.append("value", Acks::All);
+        reaches(&follower, end).await;
+    }
+    assert_eq!(offsets().high_watermark, 0);
+    follower.commit();
+    until(|| offsets().high_watermark == 10).await;
+    assert_eq!(leader.fetches.load(Ordering::Relaxed), fetches);
+}
+
+#[tokio::test]
+async fn a_follower_whose_disk_hangs_stops_receiving() {
+    let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1, 2])]));
+    let (leader, _inbox) = StreamingLeader::new(&life);
+    let _fetchers = leader.follow(&mut follower);
+    until(|| leader.has_streamed.load(Ordering::Relaxed)).await;
+    tokio::time::pause();
+    follower.pace(CommitPace::Held);
+    for _ in 0..20 {
+        leader.append("value", Acks::All);
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert!((4..=7).contains(&follower.replica(TOPIC).published_offsets().log_end));
+    tokio::time::resume();
+    follower.pace(CommitPace::Inline);
+    until(|| leader.leader.replica.published_offsets().high_watermark == 20).await;
 }
 
 #[tokio::test]

@@ -30,6 +30,27 @@ async fn a_throttled_follower_does_not_exceed_the_rate() {
     assert!(elapsed < minimum * 2, "{size} bytes took {elapsed:?}");
 }
 
+/// Each commit takes a millisecond, and each fetch brings one record.
+#[tokio::test(start_paused = true)]
+async fn a_copy_within_its_throttle_fetches_again_as_soon_as_it_is_durable() {
+    let mut image = (*truth(1, 0, &[1]).image(0)).clone();
+    let keys = [("follower.replication.throttled.replicas", "*"), ("min.insync.replicas", "1")];
+    image.apply_all(&keys.map(|(key, value)| set(key, value))).unwrap();
+    let [mut life, mut follower] = [1, 2].map(|id| broker(id, &[]));
+    life.reconciler.reconcile(Arc::new(image.clone()), NOW);
+    follower.reconciler.reconcile(Arc::new(image), NOW);
+    let (leader, _inbox) = lead(&life);
+    let append = LeaderAppend { records: record("value"), acks: Acks::Leader };
+    (0..20).for_each(|_| _ = leader.replica.append(append.clone(), NOW).unwrap());
+    follower.pace(CommitPace::Held);
+    let _fetchers = follow(2, &mut follower, &leader);
+    for _ in 0..25 {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        follower.commit();
+    }
+    assert_eq!(follower.replica(TOPIC).published_offsets().log_end, 20);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_follower_with_a_saturated_disk_waits_for_its_turn_only_after_many_bytes() {
     let [life, mut follower] = [1, 2].map(|id| broker(id, &[truth(1, 0, &[1, 2])]));

@@ -41,6 +41,8 @@ pub struct MemoryLog {
 impl MemoryLog {
     pub fn new(partition: i32) -> MemoryLog {
         let offsets = PartitionOffsets {
+            promised_end: 0,
+            has_handed_over: false,
             leads: true,
             follows: false,
             leader_epoch: LeaderEpoch(1),

@@ -19,6 +19,10 @@ pub struct Model {
     pub batches: Vec<Batch>,
     /// The high watermark of the last compaction. No later truncation goes below it.
     pub compacted_below: Offset,
+    /// The log start offset.
+    pub start: Offset,
+    /// The batches below have been reported as durable.
+    pub durable_end: Offset,
 }
 
 impl Model {
@@ -39,7 +43,8 @@ impl Model {
         let outcome = |offset: Offset| self.batches[offset as usize..].iter().find_map(|batch| batch.marker);
         let records = (0..).zip(&self.batches).filter(|(_, batch)| batch.marker.is_none());
         let committed = records.filter(|(offset, _)| outcome(*offset) == Some(Outcome::Commit));
-        committed.map(|(offset, batch)| (offset, batch.timestamp)).collect()
+        let kept = committed.filter(|(offset, _)| *offset >= self.start);
+        kept.map(|(offset, batch)| (offset, batch.timestamp)).collect()
     }
 
     /// The first offset from which a consumer must receive every committed record.

@@ -10,6 +10,7 @@ async fn lose(words: &str, offsets: &[i64], damage: fn(&mut [u8])) -> (Replicas,
     for node in &mut all.0 {
         let files = [OffsetFile::RecoveryPoint, OffsetFile::HighWatermark];
         checkpoint::write(&node.process().table, &node.replica().dir(), &files).unwrap();
+        node.process().expire_journal();
         node.lose_power();
         for offset in offsets {
             let (path, bytes) = node.find(*offset);

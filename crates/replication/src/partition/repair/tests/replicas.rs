@@ -106,7 +106,7 @@ impl Node {
             isr: (1..=3).filter(|id| self.is_in_sync || *id != self.id).map(BrokerId).collect(),
             elr: vec![],
             brokers: DecidedPartition::unfenced([1, 2, 3]),
-            flush: false,
+            caches_writes: false,
         };
         let settings = [
             ("cleanup.policy", self.policy),

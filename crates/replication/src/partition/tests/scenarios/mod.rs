@@ -8,7 +8,8 @@
 //! | `time-out a` | the produce request of `a` times out |
 //! | `fetch 2 3` | each broker fetches from the leader in its metadata, and applies the response |
 //! | `send-fetch 2`, `receive 2` | the same in two steps, with the response in flight between them |
-//! | `sync 2` | the broker syncs its log. Otherwise a log is synced only where a follower has to before it fetches |
+//! | `hold-commits 2`, `commit 2` | the process commits no more appends, except before it fetches; it commits them |
+//! | `sync 2` | the broker syncs its log in place |
 //! | `checkpoint 2` | the broker writes its checkpoints |
 //! | `read 1 from=0` | a consumer fetches. `follower`: followers may answer. `epoch=`, `last=`: its leader epoch, and that of its last record |
 //! | `offsets 1` | ListOffsets |
@@ -19,7 +20,7 @@
 //! | `decide` | the controller answers the first proposed ISR change. `timeout`: the request is delayed beyond its timeout. `late`: the first delayed request arrives. `no-response`: only the response is lost |
 //! | `idle 2`, `fetch-others 2` | the follower omits the partition from its fetches; it fetches other partitions |
 //! | `delay-metadata 2`, `deliver-metadata 2` | the broker gets no new images; it gets all of them, or with `next` the next one |
-//! | `fence 2`, `unfence 2`, `elect 2`, `reassign 1,4` | commands to the controller |
+//! | `fence 2`, `unfence 2`, `begin-shutdown 2`, `elect 2`, `reassign 1,4` | commands to the controller |
 //! | `report 2 last=0 end=3`, `end-wait 2` | without a leader, the broker reports the last epoch and the end of its log; it ends the wait of an unclean election, or with `absent` that for absent replicas |
 //! | `kill 2`, `cut-power 2`, `start 2` | the process or machine stops, and the broker is fenced; a process starts; `unclean`: after a power cut |
 //! | `stop 2` | the broker closes its logs, and is fenced |
@@ -36,8 +37,6 @@ use world::World;
 
 #[test]
 fn scenarios() {
-    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    let _entered = runtime.enter();
     come_out_as_written("partition", |text| {
         let mut world = World::new();
         replay_lines(text, |line| world.run(line))

@@ -3,6 +3,7 @@
 use super::world::{Proposal, Wait, World};
 use crate::partition::changes::{AwaitedOffset, BackgroundTask};
 use crate::partition::checkpoint;
+use crate::partition::committer::pace::CommitPace;
 use crate::partition::replica::{Acks, ConsumerRead, Isolation, ReadPosition, ReadRecords, Replica};
 use crate::partition::state::LagLimits;
 use crate::partition::tests::appends::LeaderAppend;
@@ -43,6 +44,8 @@ impl World {
                 self.print(format!("{id} receives: {response}"));
             }),
             "sync" => brokers(&words).for_each(|id| self.sync(id)),
+            "hold-commits" => brokers(&words).for_each(|id| self.life(id).pace(CommitPace::Held)),
+            "commit" => brokers(&words).for_each(|id| self.life(id).commit()),
             "checkpoint" => brokers(&words).for_each(|id| self.checkpoint(id)),
             "read" => self.read(&words),
             "offsets" => brokers(&words).for_each(|id| self.offsets(id)),
@@ -59,7 +62,7 @@ impl World {
             "deliver-metadata" => brokers(&words).for_each(|id| {
                 self.deliver_metadata(id, words.has("next"));
             }),
-            "fence" | "unfence" => self.command(line),
+            "fence" | "unfence" | "begin-shutdown" => self.command(line),
             "end-wait" => self.command(&format!("end-waits {rest}\n  #1/0")),
             "report" => {
                 let (broker, end) = rest.split_once(' ').expect("a broker and its log end");
@@ -70,7 +73,7 @@ impl World {
             "kill" => brokers(&words).for_each(|id| self.kill(id, false)),
             "cut-power" => brokers(&words).for_each(|id| self.kill(id, true)),
             "stop" => brokers(&words).for_each(|id| {
-                close(self.brokers[&id].life.as_ref().expect("a running broker"));
+                close(self.life(id));
                 self.kill(id, false);
             }),
             "forget" => brokers(&words).for_each(|id| self.broker(id).disk = Arc::new(FaultDisk::new(1))),
@@ -180,13 +183,11 @@ impl World {
     }
 
     fn sync(&mut self, id: BrokerId) {
-        let replica = self.replica(id).expect("a replica");
-        replica.flush();
-        replica.request_flush();
+        self.replica(id).expect("a replica").sync().unwrap();
     }
 
     fn checkpoint(&mut self, id: BrokerId) {
-        let life = self.brokers[&id].life.as_ref().expect("a running broker");
+        let life = self.life(id);
         checkpoint::write(&life.table, &life.dirs.all()[0], checkpoint::ALL).unwrap();
     }
 

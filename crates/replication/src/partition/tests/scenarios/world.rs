@@ -171,8 +171,12 @@ impl World {
         self.brokers.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| self.send_image(id));
     }
 
+    pub fn life(&self, id: BrokerId) -> &BrokerProcess {
+        self.brokers[&id].life.as_ref().expect("a running broker")
+    }
+
     pub fn table(&self, id: BrokerId) -> Arc<PartitionTable> {
-        self.brokers[&id].life.as_ref().expect("a running broker").table.clone()
+        self.life(id).table.clone()
     }
 
     /// Sends the current image to a broker, unless its metadata is delayed.
@@ -201,31 +205,14 @@ impl World {
         let now = self.now;
         let broker = self.broker(id);
         broker.image = image.clone();
-        let before = self.replica(id).ok();
         let confirmed =
             self.broker(id).life.as_mut().expect("a running broker").reconciler.reconcile(image, now);
-        if let Ok(replica) = self.replica(id)
-            && !before.is_some_and(|before| Arc::ptr_eq(&before, &replica))
-        {
-            self.take_over_syncs(id, replica);
-        }
         if !confirmed.replicas.is_empty() {
             self.print(format!("{id} deleted its replica"));
             let broker_epoch = self.broker_epoch(id);
             let replicas = confirmed.replicas;
             self.controller.decide(ConfirmReleases { broker: id, broker_epoch, replicas }).unwrap();
         }
-    }
-
-    /// From here on, logs are synced only by steps. A sync requested when the log was opened runs on another thread,
-    /// which holds a reference to the replica until it is done.
-    fn take_over_syncs(&mut self, id: BrokerId, replica: Arc<Replica>) {
-        let roles = &mut self.broker(id).life.as_mut().expect("a running broker").roles;
-        while roles.try_recv().is_ok() {}
-        while Arc::strong_count(&replica) > 2 {
-            std::thread::yield_now();
-        }
-        replica.request_flush();
     }
 
     /// Starts and unfences a process of the broker. `is_clean`: the last one was cleanly shut down.
