@@ -1,21 +1,23 @@
 //! Keeps a producer's later batches from overtaking one that it will retry.
 //!
-//! Sequence numbers ensure this for the producers in the log. An unknown producer may begin at any sequence, because
-//! its state may have expired (KIP-360). If its second batch were appended first, librdkafka would report both as
-//! stored. So after a refusal, the broker admits only the oldest batch that the producer still retries.
+//! An unknown producer may begin at any sequence, because its state may have expired (KIP-360). If its second batch
+//! were appended first, librdkafka would report both as stored. For a known producer, the log would find the gap, and
+//! answer OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then begins a new epoch, and sends the open batches of all its
+//! partitions again, also those that are stored. So after a refusal, the broker admits only the oldest batch that the
+//! producer still retries.
 //!
 //! Producers send and retry in order, so that batch is the one at which their sequence stops rising. Any earlier batch
 //! that does not come back before it was given up. A request on an older connection proves nothing: it may be late.
 //!
 //! The broker may not know of a refusal: an earlier process or another leader may have made it, even that of a deleted
-//! topic of the same name. A sequence above 0 then counts as following one.
+//! topic of the same name. An unknown producer's sequence above 0 then counts as following one.
 
 use super::AppendRejected;
 use common::types::{ErrorCode, LeaderEpoch, Mono, TopicPartition};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use storage::batch::{BatchHeader, Prepared};
-use storage::producers::{LONG_LIVED_PRODUCER, Producers};
+use storage::batch::{BatchHeader, Prepared, next_sequence};
+use storage::producers::{AppendOrigin, LONG_LIVED_PRODUCER, ProducerError, Producers};
 use storage::sync::Mutex;
 
 /// An upper limit for the time that a request is in flight.
@@ -60,10 +62,44 @@ struct Refusal {
     request: ProduceRequestId,
 }
 
+/// The reason why an earlier batch of a producer may be missing.
+#[derive(Clone, Copy, Debug)]
+enum MissingBatches {
+    /// The log has no state of the producer.
+    Unknown,
+    /// The log expects this earlier sequence.
+    From(i32),
+}
+
+impl MissingBatches {
+    /// `None` if the log decides on `batch` alone: it is the next one, a repetition, or of an old epoch.
+    fn before(batch: &BatchHeader, known: &Producers) -> Option<MissingBatches> {
+        if !may_pipeline(batch) {
+            return None;
+        }
+        if known.get(batch.producer_id).is_none() {
+            return Some(MissingBatches::Unknown);
+        }
+        let Err(ProducerError::Sequence { last, .. }) = known.check(batch, AppendOrigin::Client) else {
+            return None;
+        };
+        let expected = next_sequence(last);
+        precedes(expected, batch.base_sequence).then_some(MissingBatches::From(expected))
+    }
+}
+
+/// Sequences wrap around after `i32::MAX`.
+fn precedes(sequence: i32, other: i32) -> bool {
+    (1..i32::MAX / 2).contains(&(other.wrapping_sub(sequence) & i32::MAX))
+}
+
 impl Refusal {
-    /// Sequences wrap around after `i32::MAX`.
-    fn precedes(&self, batch: &BatchHeader) -> bool {
-        (1..i32::MAX / 2).contains(&(batch.base_sequence.wrapping_sub(self.sequence) & i32::MAX))
+    /// Whether the log may still lack the refused batch, as seen from a batch of this producer epoch.
+    fn is_open(&self, epoch: i16, missing: MissingBatches) -> bool {
+        match missing {
+            MissingBatches::From(expected) if self.epoch == epoch => !precedes(self.sequence, expected),
+            _ => self.epoch >= epoch,
+        }
     }
 
     /// Whether the producer has sent `request` after the refused one. The broker itself can try a request twice.
@@ -116,8 +152,8 @@ impl RefusedBatches {
         // The log compares the further batches of a producer with its first one.
         for run in batches.chunk_by(|one, next| one.header.producer_id == next.header.producer_id) {
             let first = &run[0].header;
-            let is_unknown = may_pipeline(first) && known.get(first.producer_id).is_none();
-            if is_unknown && !self.0.lock().admits(partition, leadership, (first, request), now) {
+            let Some(missing) = MissingBatches::before(first, known) else { continue };
+            if !self.0.lock().admits(partition, leadership, (first, request), missing, now) {
                 let message = Some(RETRY_IN_ORDER.into());
                 return Err(AppendRejected { message, ..ErrorCode::NotEnoughReplicas.into() });
             }
@@ -127,25 +163,33 @@ impl RefusedBatches {
 }
 
 impl Refusals {
-    /// Whether `batch` may be its producer's first one in a partition that this broker has led since `elected`.
+    /// Whether the log may decide on `batch`, in a partition that this broker has led since `elected`.
     fn admits(
         &self,
         (topic, partition): (&str, TopicPartition),
         (leader_epoch, elected): (LeaderEpoch, Mono),
         (batch, request): (&BatchHeader, ProduceRequestId),
+        missing: MissingBatches,
         now: Mono,
     ) -> bool {
         let latest = self.latest.get(&(batch.producer_id, Some(partition)));
-        if let Some(latest) = latest.filter(|latest| latest.epoch >= batch.producer_epoch) {
+        if let Some(latest) = latest.filter(|latest| latest.is_open(batch.producer_epoch, missing)) {
             return latest.epoch == batch.producer_epoch
-                && !latest.precedes(batch)
+                && !precedes(latest.sequence, batch.base_sequence)
                 && (batch.base_sequence == 0 || latest.is_before(request));
         }
-        let may_follow_refusal = (leader_epoch > LeaderEpoch(0) && now.since(elected) < MAX_REQUEST_AGE)
-            || self.deleted_topics.get(topic).is_some_and(|until| now < *until)
-            || now < self.incomplete_until
-            || self.latest.contains_key(&(batch.producer_id, None));
-        batch.base_sequence == 0 || !may_follow_refusal
+        if batch.base_sequence == 0 {
+            return true;
+        }
+        if now < self.incomplete_until || self.latest.contains_key(&(batch.producer_id, None)) {
+            return false;
+        }
+        if let MissingBatches::From(_) = missing {
+            return true;
+        }
+        let is_new_leader = leader_epoch > LeaderEpoch(0) && now.since(elected) < MAX_REQUEST_AGE;
+        let is_new_topic = self.deleted_topics.get(topic).is_some_and(|until| now < *until);
+        !is_new_leader && !is_new_topic
     }
 }
 

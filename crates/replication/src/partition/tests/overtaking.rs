@@ -5,6 +5,7 @@ use crate::partition::replica::{ProduceRequestId, ProducerAppend};
 use std::cell::Cell;
 
 const RETRY: Result<Offset, ErrorCode> = Err(ErrorCode::NotEnoughReplicas);
+const OUT_OF_ORDER: Result<Offset, ErrorCode> = Err(ErrorCode::OutOfOrderSequenceNumber);
 
 fn numbered(id: i64, base_sequence: i32) -> Bytes {
     let mut batch =
@@ -45,6 +46,13 @@ impl Leader {
         outcome.map(|done| done.base_offset).map_err(|rejected| rejected.code)
     }
 
+    /// The broker refuses a batch just before it gets its role.
+    fn note_refusal(&self, sequence: i32) {
+        let (partition, code) = (self.life.replica(TOPIC).id(), ErrorCode::NotLeaderOrFollower);
+        let refused = self.life.table.refused_batches();
+        refused.note_refusal(Some(partition), &numbered(7, sequence), Default::default(), code, NOW.mono);
+    }
+
     /// Has a queue with one record refuse a batch, and then makes room.
     fn refuse(&mut self, sequence: i32) {
         let queue = vec![set("drave.queue.groups", "workers"), set("drave.queue.max.records", "1")];
@@ -62,6 +70,36 @@ fn later_batches_wait_for_one_that_a_full_queue_has_refused() {
             leader.refuse(first);
             assert_eq!([second, first, second].map(|it| leader.send(it)), [RETRY, Ok(1), Ok(2)]);
         }
+    }
+}
+
+#[test]
+fn a_known_producer_is_not_blamed_for_the_gap_of_a_refusal() {
+    for [stored, refused, next] in [[0, 1, 2], [i32::MAX - 1, i32::MAX, 0]] {
+        for leader in Leader::both(0) {
+            assert_eq!(leader.send(stored), Ok(0));
+            leader.note_refusal(refused);
+            assert_eq!([next, next + 1].map(|it| leader.send(it)), [RETRY, RETRY]);
+            assert_eq!([stored, refused, next].map(|it| leader.send(it)), [Ok(0), Ok(1), Ok(2)]);
+        }
+    }
+}
+
+#[test]
+fn a_gap_without_a_refusal_is_out_of_order() {
+    for leader in Leader::both(1) {
+        assert_eq!([0, 2, 3].map(|it| leader.send(it)), [Ok(0), OUT_OF_ORDER, OUT_OF_ORDER]);
+        leader.note_refusal(1);
+        assert_eq!([1, 3].map(|it| leader.send(it)), [Ok(1), OUT_OF_ORDER], "the refused batch has arrived");
+    }
+}
+
+#[test]
+fn a_known_producer_that_has_given_up_a_refused_batch_learns_of_the_gap_with_its_next_retry() {
+    for leader in Leader::both(0) {
+        assert_eq!(leader.send(0), Ok(0));
+        leader.note_refusal(1);
+        assert_eq!([2, 2].map(|it| leader.send(it)), [RETRY, OUT_OF_ORDER]);
     }
 }
 
