@@ -207,13 +207,21 @@ impl RegisteredBroker {
     /// instead.
     pub async fn hand_over(&self, metadata: &MetadataRuntime) {
         let table = self.context.replicas.clone();
-        let _ = timeout(WITHDRAW_TIMEOUT, seam::blocking(move || table.synced_logs().withdraw())).await;
+        let withdrawal = seam::run_blocking(move || table.synced_logs().withdraw());
+        let is_withdrawn = timeout(WITHDRAW_TIMEOUT, withdrawal).await.unwrap_or(false);
         // Otherwise the sender of the heartbeats would unfence the broker again.
         self.desired.send_replace(DesiredState::ShuttingDown);
-        let command = BeginShutdown { id: self.id(), epoch: self.registration.epoch };
-        let metadata = metadata.metadata();
-        // The command is idempotent.
-        let _ = timeout(HAND_OVER_TIMEOUT, submit_until_decided(&metadata, command)).await;
+        let (id, epoch, metadata) = (self.id(), self.registration.epoch, metadata.metadata());
+        // Both commands are idempotent.
+        if is_withdrawn {
+            let command = BeginShutdown { id, epoch };
+            let _ = timeout(HAND_OVER_TIMEOUT, submit_until_decided(&metadata, command)).await;
+        } else {
+            // After a controlled shutdown, the next leaders would commit records that this broker has not synced,
+            // although it could still be elected after a power failure.
+            let command = FenceBroker { id, epoch };
+            let _ = timeout(HAND_OVER_TIMEOUT, submit_until_decided(&metadata, command)).await;
+        }
         if metadata.image().brokers.iter().any(|other| other.id != self.id() && !other.fenced) {
             let learned = timeout(WATERMARK_TIMEOUT, self.high_watermarks_known());
             let _ = tokio::join!(sleep(REDIRECT_TIME), learned);

@@ -32,6 +32,7 @@ pub fn run(seed: u64) -> Outcome {
         let has_one_disk = world.rng.one_in(2);
         hang(world, at, has_one_disk);
     }
+    stop_on_hanging_disk(world, seed as usize % REPLICAS);
     cluster.finish(|_| {})
 }
 
@@ -75,6 +76,23 @@ fn hang(world: &mut World, at: usize, has_one_disk: bool) {
         |world: &mut World| known_ends(world, &all).iter().zip(&before).all(|(now, before)| now > before);
     assert!(world.run_until(MAX_STALL, have_resumed), "producers wait for {id}\n{}", world.state());
     disks.iter().for_each(|disk| disk.set(Speed::Fast));
+}
+
+/// The disk keeps its evidence of synced logs, so the next leaders must not commit records that it has not synced.
+fn stop_on_hanging_disk(world: &mut World, at: usize) {
+    settle(world);
+    let id = BrokerId(world.places[at].hardware.id.into());
+    world.note(&format!("{id} stops while its data disk hangs"));
+    world.places[at].hardware.data.set(Speed::Stalled);
+    let running = world.places[at].running.as_ref().expect("the node runs");
+    let _ = running.node.stop.lock().take().expect("the first stop request").send(());
+    world.run_until(MAX_STALL, |world| !world.newest_image().brokers.is_active(id));
+    let image = world.newest_image();
+    let broker = image.brokers.get(id).expect("a registration");
+    assert!(broker.fenced && !broker.shutting_down, "{broker:?}");
+    world.kill(at);
+    world.places[at].hardware.data.set(Speed::Fast);
+    world.start(at);
 }
 
 fn settle(world: &mut World) {

@@ -77,32 +77,30 @@ impl SyncedLogs {
         });
     }
 
-    /// Removes the files for good. Blocks.
-    pub fn withdraw(&self) {
+    /// Removes the files for good. Returns false if a directory may have kept its file. Blocks.
+    pub fn withdraw(&self) -> bool {
         let mut evidence = self.0.lock();
         evidence.is_withdrawn = true;
-        std::mem::take(&mut evidence.dirs).iter().for_each(|dir| remove(dir));
+        evidence.dirs.retain(|dir| !remove(dir));
+        evidence.dirs.is_empty()
     }
 }
 
 impl Evidence {
     /// A directory in which `write` fails loses its file.
     fn update(&mut self, write: impl Fn(&dyn Disk, &DirHandle) -> io::Result<()>) {
-        self.dirs.retain(|dir| {
-            let is_written = dir.run(|disk| write(disk, dir)).is_ok();
-            if !is_written {
-                remove(dir);
-            }
-            is_written
-        });
+        self.dirs.retain(|dir| dir.run(|disk| write(disk, dir)).is_ok() || !remove(dir));
     }
 }
 
-/// A directory that keeps the file must confirm nothing more.
-fn remove(dir: &DirHandle) {
+/// Returns whether the file is gone. A directory that keeps it must confirm nothing more.
+fn remove(dir: &DirHandle) -> bool {
     match dir.run(|disk| remove_durably(disk, &dir.path().join(FILE))) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => dir.fail(&error),
-        _ => {}
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            dir.fail(&error);
+            false
+        }
+        _ => true,
     }
 }
 

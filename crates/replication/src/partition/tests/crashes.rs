@@ -135,9 +135,18 @@ fn an_interrupted_start_leaves_no_evidence() {
 #[test]
 fn a_controlled_shutdown_withdraws_the_evidence_for_good() {
     let (disk, life) = running(&created(TOPIC, 0));
-    life.table.synced_logs().withdraw();
+    assert!(life.table.synced_logs().withdraw());
     life.vouch();
     assert_eq!(after_power_failure(&disk, life), Suspect::All);
+}
+
+#[test]
+fn a_failing_disk_does_not_withdraw_the_evidence() {
+    for op in [Op::Remove, Op::SyncDir] {
+        let (disk, life) = running(&created(TOPIC, 0));
+        disk.inject(fault(op, "/data", Errno::IO));
+        assert!(!life.table.synced_logs().withdraw(), "{op:?}");
+    }
 }
 
 #[test]
