@@ -134,7 +134,7 @@ pub(super) const METRICS: &[Metric] = &[
     .by(DIRECTORY),
     gauge(
         MetricName::Plain("drave_log_directory_commit_wait_seconds"),
-        "How long the last append in the log directory took to become durable, or the present ones have waited.",
+        "How long the last recent append in the log directory took to become durable, or the present ones have waited.",
         |at, out| {
             for (dir, report) in &at.commits {
                 let wait = report.last_wait.max(report.current_wait);

@@ -13,7 +13,7 @@ const PERIOD: Duration = Duration::from_secs(30);
 pub struct CommitReport {
     /// For how long commits have been waiting while the disk has completed neither one of them nor a write-back.
     pub stall: Duration,
-    /// The time that the last commit took, from its append.
+    /// The time that the last commit took, from its append. Zero once the directory has been idle for 30 s.
     pub last_wait: Duration,
     /// The age of the oldest commit that may be under way.
     pub current_wait: Duration,
@@ -44,6 +44,7 @@ struct SlowPeriod {
 
 impl CommitTimes {
     pub fn queued(&mut self, now: Instant, drained: u64) {
+        self.forget_outdated_wait(now);
         if self.outstanding == 0 {
             (self.ended_at, self.progress) = (Some(now), Some((now, drained)));
         }
@@ -56,6 +57,13 @@ impl CommitTimes {
         self.last_wait = now - since;
         if is_awaited && self.last_wait >= SLOW_COMMIT {
             self.count_slow(since, now);
+        }
+    }
+
+    /// Timeouts grow with the last wait, which may have been that of a single large copy.
+    fn forget_outdated_wait(&mut self, now: Instant) {
+        if self.outstanding == 0 && self.ended_at.is_some_and(|at| now - at >= PERIOD) {
+            self.last_wait = Duration::ZERO;
         }
     }
 
@@ -75,6 +83,7 @@ impl CommitTimes {
 
     pub fn report(&mut self, drained: u64) -> CommitReport {
         let now = Instant::now();
+        self.forget_outdated_wait(now);
         if self.progress.is_some_and(|(_, known)| known != drained) {
             self.progress = Some((now, drained));
         }
@@ -113,6 +122,12 @@ mod tests {
         assert_eq!(report_after(20, 0, true).await.slow_ago, None, "a busy, spinning disk");
         assert_eq!(report_after(1000, 3000, true).await.slow_ago, None, "occasional slow syncs");
         assert_eq!(report_after(300, 0, false).await.slow_ago, None, "the copy of a new replica");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_last_wait_is_forgotten_only_after_a_long_pause() {
+        assert_eq!(report_after(10_000, 20_000, false).await.last_wait, Duration::from_secs(10));
+        assert_eq!(report_after(10_000, 30_000, false).await.last_wait, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
