@@ -38,8 +38,13 @@ impl ReplayedDir {
 
     /// Takes as much memory as the journal has entries.
     pub fn read(disk: Arc<dyn Disk>, dir: &Path) -> io::Result<ReplayedDir> {
-        if !has_journal(&*disk, dir)? || !is_journal_current(&*disk, dir)? {
+        if !has_journal(&*disk, dir)? {
             return Ok(ReplayedDir::unchanged(disk));
+        }
+        if !is_journal_current(&*disk, dir)? {
+            return Err(io::Error::other(
+                "boot.id is missing, or an earlier release has used the logs since",
+            ));
         }
         let mut entries = disk.list(dir)?;
         entries.retain(|entry| entry.is_dir && PartitionName::parse(&entry.name).is_some());

@@ -136,6 +136,14 @@ fn a_log_that_is_cut_when_it_is_opened_again_voids_its_entries() {
 }
 
 #[test]
+fn a_journal_without_its_boot_id_is_not_skipped_in_silence() {
+    let (node, _log) = Node::with_log();
+    node.disk.remove(Path::new("/boot.id")).unwrap();
+    let error = ReplayedDir::read(Arc::new(node.disk.clone()), Path::new("/")).unwrap_err();
+    assert!(error.to_string().contains("boot.id is missing"), "{error}");
+}
+
+#[test]
 fn a_directory_can_be_read_as_after_the_replay_without_a_change() {
     let (mut node, mut log) = Node::with_log();
     let whole = contents(&node.disk, SEGMENT);
