@@ -79,6 +79,11 @@ pub fn has_crash_reports(image: &MetadataImage) -> bool {
     image.drave_version() >= NEWEST_LEVEL
 }
 
+/// Whether every node syncs records before it confirms them, without `flush.messages=1`.
+pub fn has_durable_logs(image: &MetadataImage) -> bool {
+    image.drave_version() >= NEWEST_LEVEL
+}
+
 /// The error message for a setting of a topic or group that there can be nodes without. `None` if all nodes know it.
 pub fn setting_needs(image: &MetadataImage, key: &str) -> Option<String> {
     let since = config::keys::level(key);

@@ -7,6 +7,7 @@ use metadata::MetadataImage;
 use metadata::controller::{
     ApiError, CreateTopics, NewTopic, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC,
 };
+use metadata::features::has_durable_logs;
 use schema::registry::SCHEMAS_TOPIC;
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
@@ -100,8 +101,6 @@ pub(crate) fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewT
     let replication_factor = config.offsets.topic_replication_factor.with_brokers(brokers);
     let mut configs =
         state_configs(replication_factor, (replication_factor - 1).clamp(1, 2).into(), SEGMENT_BYTES);
-    let fixed =
-        [(TopicSetting::CLEANUP_POLICY.name, "compact"), (TopicSetting::DELETION_PROTECTION.name, "true")];
     let tiered = [
         (REMOTE_STORAGE, "true"),
         (TopicSetting::RETENTION_MS.name, "-1"),
@@ -110,9 +109,20 @@ pub(crate) fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewT
         (TopicSetting::LOCAL_RETENTION_BYTES.name, "-2"),
     ];
     let needs_tiering = config.remote_storage.url.is_some() && !broker.backs_up_all_topics(image);
-    let all = fixed.into_iter().chain(tiered.into_iter().filter(|_| needs_tiering));
+    let all = schema_settings(image).into_iter().chain(tiered.into_iter().filter(|_| needs_tiering));
     configs.extend(all.map(|(key, value)| (key.into(), Some(value.into()))));
     NewTopic { name: SCHEMAS_TOPIC.into(), partitions: 1, replication_factor, assignments: vec![], configs }
+}
+
+fn schema_settings(image: &MetadataImage) -> Vec<(&'static str, &'static str)> {
+    let mut settings = vec![
+        (TopicSetting::CLEANUP_POLICY.name, "compact"),
+        (TopicSetting::DELETION_PROTECTION.name, "true"),
+    ];
+    if !has_durable_logs(image) {
+        settings.push((TopicSetting::FLUSH_MESSAGES.name, "1"));
+    }
+    settings
 }
 
 pub fn internal_topic(broker: &LocalBroker, image: &MetadataImage, name: &str) -> Option<NewTopic> {
@@ -302,6 +312,16 @@ mod tests {
         assert_eq!(["1", "2", "3", "5"].map(|value| first(&[default(value)])), [1, 2, 3, 3]);
         assert_eq!(first(&[default("3"), ("offsets.topic.replication.factor", "1")]), 1);
         assert_eq!(offsets_factor(&config(&[default("3")]), 1, 1), 1, "a standalone node");
+    }
+
+    #[test]
+    fn schemas_are_synced_by_the_previous_release_for_as_long_as_it_may_run() {
+        let has_flush_setting = |level| {
+            let mut image = MetadataImage::default();
+            image.apply_all(&[Change::feature_level("drave.version", level)]).unwrap();
+            schema_settings(&image).contains(&("flush.messages", "1"))
+        };
+        assert_eq!([10, 11].map(has_flush_setting), [true, false]);
     }
 
     #[test]
