@@ -75,7 +75,8 @@ impl SmallDisk {
         Ok(disk)
     }
 
-    /// From now on nothing reaches the device, as in a power failure. The command works for ext4 too.
+    /// From now on nothing reaches the device, as in a power failure. The command works for ext4 too, but there a
+    /// sync that is under way during this call can succeed although its bytes are lost.
     pub fn cut_off(&self) {
         succeed(Command::new("xfs_io").args(["-x", "-c", "shutdown"]).arg(&self.at)).unwrap();
     }

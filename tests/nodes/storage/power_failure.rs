@@ -49,15 +49,18 @@ fn lose_power_under_load(kind: FileSystem) {
     let acknowledged = Mutex::new(vec![]);
     for failure in 1..=FAILURES {
         let before = acknowledged.lock().unwrap().len();
-        std::thread::scope(|scope| {
+        let promised = std::thread::scope(|scope| {
             for partition in 0..PARTITIONS {
                 let (wire, acknowledged) = (Wire::connect(&address), &acknowledged);
                 scope.spawn(move || produce(wire, partition, failure, acknowledged));
             }
             wait_until("the producers advance", || acknowledged.lock().unwrap().len() >= before + LOAD);
+            let promised = acknowledged.lock().unwrap().len();
             disk.cut_off();
             broker.kill9();
+            promised
         });
+        acknowledged.lock().unwrap().truncate(promised);
         disk = disk.replace_by_copy();
         broker.restart();
         check(Wire::connect(&address), topic, &acknowledged.lock().unwrap());
