@@ -20,7 +20,6 @@ use metadata::image::{BrokerRegistration, TopicImage};
 use metadata::{Metadata, MetadataImage};
 use net::DescriptorBudget;
 use peer::{MemberAddress, QuorumAdmin};
-use replication::partition::changes::LeaderCertainty;
 use replication::partition::replica::Replica;
 use replication::partition::table::PartitionTable;
 use replication::replica::{IsrProposals, LeaderReachability};
@@ -74,7 +73,6 @@ pub struct BrokerContext {
     /// Refreshes that prove the leadership of coordinators.
     pub leader_proof: MetadataWait,
     pub telemetry: TelemetryQueue,
-    pub certainty: LeaderCertainty,
 }
 
 /// The node that received a request, by the kind of listener.

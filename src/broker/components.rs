@@ -319,7 +319,6 @@ impl BrokerComponents {
             metadata_wait: MetadataWait::new(UNKNOWN_TOPIC_INTERVAL),
             leader_proof: MetadataWait::new(Duration::ZERO),
             telemetry: Default::default(),
-            certainty: Default::default(),
         })
     }
 }

@@ -5,8 +5,8 @@ use super::components::{Advertised, BrokerComponents};
 use super::error::{BrokerError, MetadataRuntimeError};
 use super::found_logs;
 use super::hanging_disks::HangingDiskFence;
+use super::leader_proof::ProofWatch;
 use super::metadata_runtime::MetadataRuntime;
-use super::pauses::PauseWatch;
 use super::registration::{Registration, register, submit_until_decided};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
@@ -21,7 +21,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Longest wait of a stop for the controller to fence this broker.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -45,6 +45,8 @@ pub struct RegisteredBroker {
     tasks: BrokerTasks,
     /// Followed by the heartbeats.
     desired: watch::Sender<DesiredState>,
+    /// See [`HeartbeatSender::accepted`].
+    accepted: watch::Sender<Option<Instant>>,
     /// See [`HeartbeatSender::is_suspended`].
     pub is_suspended: watch::Sender<bool>,
 }
@@ -72,6 +74,7 @@ impl RegisteredBroker {
             registration,
             tasks,
             desired,
+            accepted: watch::Sender::default(),
             is_suspended: watch::Sender::default(),
         };
         tokio::select! {
@@ -94,9 +97,9 @@ impl RegisteredBroker {
         self.unfence(metadata).await?;
         // If the broker is fenced from here on, the sender of its heartbeats unfences it.
         metadata.spawn(heartbeats.run(self.desired.subscribe()));
-        let pauses =
-            PauseWatch { node: self.context.clone(), heartbeats: self.heartbeats(components, metadata) };
-        metadata.spawn(pauses.run(self.desired.subscribe()));
+        let proof =
+            ProofWatch { node: self.context.clone(), heartbeats: self.heartbeats(components, metadata) };
+        metadata.spawn(proof.run(self.desired.subscribe()));
         metadata.spawn(self.hanging_disk_fence(components, metadata).run());
         Ok(())
     }
@@ -133,6 +136,7 @@ impl RegisteredBroker {
             late: components.contact.late.clone(),
             piggybacked: handles.service.piggybacked.watch(),
             response_time: Duration::ZERO,
+            accepted: self.accepted.clone(),
             is_suspended: self.is_suspended.clone(),
         }
     }

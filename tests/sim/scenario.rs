@@ -16,6 +16,7 @@ mod held_stream;
 mod hiccups;
 mod in_doubt;
 mod late_requests;
+mod leader_proof;
 mod lost_log;
 mod lost_rack;
 mod lost_vote;
@@ -103,7 +104,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 41] = [
+pub const SCENARIOS: [Scenario; 42] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
@@ -124,6 +125,7 @@ pub const SCENARIOS: [Scenario; 41] = [
     ("full_restart", full_restart::run),
     ("late_requests", late_requests::run),
     ("refusals", refusals::run),
+    ("leader_proof", leader_proof::run),
     ("lost_log", lost_log::run),
     ("restored_disks", restored_disks::run),
     ("damaged_files", damaged_files::run),

@@ -29,7 +29,7 @@ const STALL_INTERVAL: Duration = Duration::from_millis(100);
 /// The voters respond every 100 ms. If a majority is silent for longer than this, the controller is stalled.
 const MAJORITY_LATE: Duration = Duration::from_millis(175);
 /// Beyond this silence of a majority, there is no quorum. Otherwise it is only slow.
-const MAJORITY_LOST: Duration = Duration::from_secs(1);
+pub const MAJORITY_LOST: Duration = Duration::from_secs(1);
 
 /// The brokers' sessions while this node is the active controller.
 #[derive(Debug)]

@@ -28,6 +28,9 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A broker without a request of the leader for this time sends no more heartbeats, and is fenced. It gets no metadata,
 /// so it would neither open new partitions nor accept followers that have restarted.
 const MAX_SILENCE: Duration = Duration::from_secs(5);
+/// An accepted heartbeat proves for this time that the broker keeps its roles. A longer interval than
+/// [`REQUEST_INTERVAL`], and two round trips, come on top.
+const PROOF_TIME: Duration = Duration::from_millis(1750);
 
 /// The state that a broker wants to be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +59,8 @@ pub struct HeartbeatSender {
     pub piggybacked: watch::Receiver<Instant>,
     /// How long the leader took to respond to the last heartbeat.
     pub response_time: Duration,
+    /// When the last heartbeat that another node has accepted was sent. The senders of a broker share it.
+    pub accepted: watch::Sender<Option<Instant>>,
     /// Whether heartbeats are suspended, because no controller sends metadata to this node.
     pub is_suspended: watch::Sender<bool>,
 }
@@ -151,9 +156,26 @@ impl HeartbeatSender {
         let Some((HeartbeatResponse::Yes, late)) = response else { return false };
         self.client.access.set_own_refusal(None);
         self.late.set(late);
+        self.accepted.send_modify(|accepted| *accepted = Some(sent_at).max(*accepted));
         self.response_time = sent_at.elapsed();
         self.quorum.note_response_time(leader, self.response_time);
         true
+    }
+
+    /// Whether a controller with a majority has recently heard this broker, and sent it metadata.
+    pub fn is_heard(&self) -> bool {
+        let (leader, is_leader) = {
+            let status = self.metadata.status();
+            let status = status.borrow();
+            (status.leader, status.is_leader())
+        };
+        if is_leader {
+            return self.quorum.majority_silence().is_none_or(|silence| silence < PROOF_TIME);
+        }
+        let round_trip = leader.map_or(Duration::ZERO, |leader| self.quorum.round_trip(leader));
+        let limit = PROOF_TIME + self.interval.saturating_sub(REQUEST_INTERVAL) + round_trip * 2;
+        let is_accepted = self.accepted.borrow().is_some_and(|sent_at| sent_at.elapsed() < limit);
+        is_accepted && self.quorum.silence() < limit
     }
 
     /// No other node checks the broker of the active controller. As the last one it stays, so that administrators can

@@ -22,6 +22,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use common::types::BrokerId;
 use futures_util::FutureExt;
 use metadata::Metadata;
+use metadata::broker_sessions::MAJORITY_LOST;
 use metadata::controller::FenceBroker;
 use raft::{Quorum, VotersError};
 use std::future::{Future, ready};
@@ -225,6 +226,10 @@ impl PeerService {
         let is_current = self.metadata.image().brokers.get(broker).is_some_and(|known| known.epoch == epoch);
         if is_current {
             self.transport.subscribe(member, heartbeat, peer);
+        }
+        // The broker takes the response as proof that it leads, but this node may have a successor.
+        if self.quorum.majority_silence().is_some_and(|silence| silence >= MAJORITY_LOST) {
+            return encode_heartbeat_response(HeartbeatResponse::NotLeader, &[]);
         }
         encode_heartbeat_response(HeartbeatResponse::Yes, &self.late.get())
     }

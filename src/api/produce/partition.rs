@@ -71,8 +71,7 @@ impl<'a> ClientAppend<'a> {
     /// Reads the clock again, because the process may have paused during the append.
     fn held_in_doubt(&self, mut results: AppendResults) -> AppendResults {
         if self.append.acks == Acks::Leader {
-            let (certainty, now) = (&self.cx.node.certainty, self.cx.node.clock.mono());
-            results.iter_mut().flatten().for_each(|outcome| outcome.hold_in_doubt(certainty, now));
+            self.replica.hold_in_doubt(&mut results, self.cx.node.clock.mono());
         }
         results
     }

@@ -23,7 +23,7 @@ const CONTROLLERS: [Machine; 3] = [1, 2, 3];
 /// The nodes without the controller role.
 const BROKER: Machine = 4;
 const OTHER_BROKER: Machine = 5;
-const PRODUCE: i16 = 12;
+pub(super) const PRODUCE: i16 = 12;
 
 const CHECKS: &[fn(&mut World, &Client)] = &[
     join_group_fails_at_once_without_an_offsets_topic,
@@ -246,7 +246,7 @@ fn stop(world: &mut World, at: usize) {
     world.kill(at);
 }
 
-fn pass(world: &mut World, ms: u64) {
+pub(super) fn pass(world: &mut World, ms: u64) {
     world.run_until(ms, |_| false);
 }
 
@@ -268,12 +268,12 @@ fn within(world: &mut World, ms: u64, what: &str, is_done: impl Fn(&World) -> bo
     assert!(world.run_until(ms, |world| is_done(world)), "not within {ms} ms: {what}\n{}", world.state());
 }
 
-fn connect(world: &mut World, client: &Client, to: Machine) -> Wire {
+pub(super) fn connect(world: &mut World, client: &Client, to: Machine) -> Wire {
     world.complete(client.connect(address(to, PORT))).unwrap()
 }
 
 /// Creates a topic with one partition, and waits until its first replica leads.
-fn create(world: &mut World, client: &Client, topic: &str, replicas: &[Machine]) {
+pub(super) fn create(world: &mut World, client: &Client, topic: &str, replicas: &[Machine]) {
     world.complete(admin::create_on(client, topic, 1, replicas));
     assert_eq!(first_shown_end(world, topic), 0);
 }
@@ -298,7 +298,7 @@ fn first_shown_end(world: &mut World, topic: &str) -> i64 {
 }
 
 /// A request with one record and acks=all.
-fn producing(world: &World, topic: &str) -> ProduceRequest {
+pub(super) fn producing(world: &World, topic: &str) -> ProduceRequest {
     let mut batch = BatchBuilder::new(Compression::NONE);
     batch.push(world.as_client(Clock::wall).unix_ms(), None, Some(b"value"), &[]);
     let records: Bytes = batch.finish().unwrap().to_bytes();

@@ -32,6 +32,7 @@ seeds! {
         two_stops: seed_0, seed_1;
         full_restart: seed_0, seed_1, seed_2, seed_3;
         refusals: seed_0, seed_1, seed_2, seed_3;
+        leader_proof: seed_0, seed_1, seed_2, seed_3;
         own_tail: seed_0, seed_1;
         held_stream: seed_0, seed_1;
         timing: seed_0, seed_1;

@@ -24,6 +24,7 @@ mod purge;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use contact::CandidateContact;
 pub use contact::StreamContact;
 pub use follower::FollowerFetch;
 pub(crate) use follower::LastFetch;
@@ -140,6 +141,8 @@ pub struct State {
     history: LogEndHistory,
     /// The leader epoch and the promised end with which this replica has asked for another leader.
     handover: Option<(LeaderEpoch, Offset)>,
+    /// The last check, if it has found that no in-sync follower receives records.
+    unserved_at: Option<Mono>,
     /// The replicas that have joined or left the ISR, until that is logged.
     isr_events: Vec<(BrokerId, IsrReason)>,
 }
@@ -176,6 +179,7 @@ impl State {
             shared_log: SharedLog::default(),
             history: LogEndHistory::default(),
             handover: None,
+            unserved_at: None,
             isr_events: vec![],
         };
         state.clamp();
@@ -239,6 +243,7 @@ impl State {
     fn begin_epoch(&mut self, now: Mono) -> RoleTransition {
         self.followers.clear();
         self.history = LogEndHistory::default();
+        self.unserved_at = None;
         self.epoch_start = self.extent.log_end;
         if !self.leads() {
             return RoleTransition::Follows;

@@ -1,6 +1,6 @@
 //! The partitions of this broker. The reconciler is the only writer. All others read snapshots.
 
-use super::changes::{BackgroundTask, DirtyByTask};
+use super::changes::{BackgroundTask, DirtyByTask, LeaderCertainty};
 use super::checkpoint::CachedCheckpoints;
 use super::committer::Committer;
 use super::data_loss::DataLosses;
@@ -8,7 +8,7 @@ use super::deletion::StartReasons;
 use super::moves::Moves;
 use super::recopies::RecopyRequests;
 use super::repair::ReplicaRepairs;
-use super::replica::{CheckpointValues, RefusedBatches, Replica};
+use super::replica::{CheckpointValues, ProduceGuards, RefusedBatches, Replica};
 use super::strays::StrayDirectories;
 use super::synced_logs::SyncedLogs;
 use super::topic_replicas::TopicReplicas;
@@ -109,7 +109,7 @@ pub struct PartitionTable {
     dirty: Arc<DirtyByTask>,
     moves: Moves,
     repairs: Arc<ReplicaRepairs>,
-    refused: Arc<RefusedBatches>,
+    guards: Arc<ProduceGuards>,
     /// The settings of the cleaner, as of the newest image.
     cleaner_config: watch::Sender<CleanerSettings>,
 }
@@ -138,7 +138,7 @@ impl Default for PartitionTable {
             dirty: Arc::default(),
             moves: Moves::default(),
             repairs: Arc::default(),
-            refused: Arc::default(),
+            guards: Arc::default(),
             cleaner_config: watch::Sender::new(BrokerConfig::default().cleaner),
         }
     }
@@ -223,7 +223,11 @@ impl PartitionTable {
     }
 
     pub fn refused_batches(&self) -> &RefusedBatches {
-        &self.refused
+        &self.guards.refused
+    }
+
+    pub fn certainty(&self) -> &LeaderCertainty {
+        &self.guards.certainty
     }
 
     pub fn data_losses(&self) -> &DataLosses {
@@ -335,7 +339,7 @@ impl PartitionTable {
                 }
             }
         }
-        opened.iter().for_each(|replica| replica.share_refused(&self.refused));
+        opened.iter().for_each(|replica| replica.share_guards(&self.guards));
         self.slots.store(Arc::new(next));
         // After the store: a background task skips a dirty partition that is not in the table.
         opened.iter().for_each(|replica| replica.mark_dirty_for_all());

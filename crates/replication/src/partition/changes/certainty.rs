@@ -1,8 +1,8 @@
-//! Whether this broker can be sure that it has not been replaced as a leader while its process stood still.
+//! Whether the controller has recently shown that this broker has not been replaced as a leader.
 
 use common::types::Mono;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
@@ -10,12 +10,13 @@ use tokio::sync::futures::OwnedNotified;
 #[derive(Debug)]
 pub struct LeaderCertainty {
     until_ms: AtomicU64,
+    is_overdue: AtomicBool,
     renewed: Arc<Notify>,
 }
 
 impl Default for LeaderCertainty {
     fn default() -> LeaderCertainty {
-        LeaderCertainty { until_ms: Mono::MAX.ms().into(), renewed: Arc::default() }
+        LeaderCertainty { until_ms: Mono::MAX.ms().into(), is_overdue: false.into(), renewed: Arc::default() }
     }
 }
 
@@ -23,7 +24,17 @@ impl LeaderCertainty {
     /// Also releases the acknowledgements that wait.
     pub fn renew(&self, until: Mono) {
         self.until_ms.store(until.ms(), Ordering::SeqCst);
+        self.is_overdue.store(false, Ordering::SeqCst);
         self.renewed.notify_waiters();
+    }
+
+    /// The doubt has lasted for too long to let further producers wait for its end.
+    pub fn mark_overdue(&self) {
+        self.is_overdue.store(true, Ordering::SeqCst);
+    }
+
+    pub(in crate::partition) fn is_overdue(&self) -> bool {
+        self.is_overdue.load(Ordering::SeqCst)
     }
 
     /// `None` without a doubt, or else a future for its end.

@@ -1,8 +1,11 @@
 //! Appends records as the leader.
 
 use super::rejected::{AppendRejected, producer_error};
-use super::{Inner, ProduceRequestId, Replica, ReplicaSettings, UnsentAppends, VerificationGuard};
+use super::{
+    Inner, ProduceRequestId, RefusedBatches, Replica, ReplicaSettings, UnsentAppends, VerificationGuard,
+};
 use crate::partition::changes::{AwaitedOffset, LeaderCertainty, OffsetWait, PublishedOffsets, WakeUps};
+use crate::partition::state::CandidateContact;
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::seam::Clock;
@@ -15,6 +18,9 @@ use storage::batch::{BatchHeader, Prepared, TimestampType};
 use storage::log::{Append as LogAppend, AppendError, Appended as LogAppended};
 use storage::producers::{AppendDecision, AppendOrigin, LONG_LIVED_PRODUCER};
 use transport::wire::deduplication::StoredMessage;
+
+const DESERTED: &str =
+    "this broker has lost contact with the other replicas, and may no longer be the leader";
 
 /// The acknowledgement that a producer waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +43,13 @@ pub struct ProducerAppend {
     pub request: ProduceRequestId,
     /// Needed if the first batch begins a transaction in this partition.
     pub guard: Option<VerificationGuard>,
+}
+
+/// The state of the whole broker that decides on the appends of producers.
+#[derive(Debug, Default)]
+pub(in crate::partition) struct ProduceGuards {
+    pub refused: RefusedBatches,
+    pub certainty: LeaderCertainty,
 }
 
 /// The decision on a batch before the partition is locked.
@@ -76,13 +89,6 @@ pub struct AppendOutcome {
 }
 
 impl AppendOutcome {
-    /// For `acks=1`: makes the acknowledgement wait if this broker may have been replaced as the leader.
-    pub fn hold_in_doubt(&mut self, certainty: &LeaderCertainty, now: Mono) {
-        if let Some(confirmation) = certainty.doubt(now) {
-            self.pending = Some(self.published.clone().wait_for_commit_or(confirmation, self.end));
-        }
-    }
-
     /// The error for a producer whose timeout has expired.
     pub fn timed_out(&self) -> ErrorCode {
         if self.published.current().is_in_sync {
@@ -174,6 +180,32 @@ impl Replica {
             }
         }
         results
+    }
+
+    /// For `acks=1`: makes the acknowledgements wait for the commit if this broker may have been replaced as the leader.
+    pub fn hold_in_doubt(&self, results: &mut AppendResults, now: Mono) {
+        let certainty = &self.guards().certainty;
+        for outcome in results.iter_mut().flatten() {
+            let Some(confirmation) = certainty.doubt(now) else { return };
+            let contact = self.inner.lock().state.candidate_contact(now);
+            // Early in a doubt, a fetch may have waited in its socket since before this broker was replaced.
+            let has_proof = match contact {
+                CandidateContact::NoCandidate => true,
+                CandidateContact::Recent => certainty.is_overdue(),
+                CandidateContact::Lost => false,
+            };
+            if !has_proof {
+                outcome.pending = Some(self.published.clone().wait_for_commit_or(confirmation, outcome.end));
+            }
+        }
+    }
+
+    /// Whether records with `acks=1` would probably be lost, because this leader has been or will be replaced.
+    fn is_deserted(&self, inner: &Inner, now: Mono) -> bool {
+        if inner.state.serves_no_follower() {
+            return true;
+        }
+        self.guards().certainty.is_overdue() && inner.state.candidate_contact(now) == CandidateContact::Lost
     }
 
     /// Appends the records of a batch that are new to this FIFO queue, whose ids must be loaded. The outcome is pending
@@ -268,7 +300,7 @@ impl Replica {
         now: Now,
     ) {
         if let Err(rejected) = result {
-            self.refused().note_refusal(Some(self.id), batch, request, rejected.code, now.mono);
+            self.guards().refused.note_refusal(Some(self.id), batch, request, rejected.code, now.mono);
             if rejected.needs_schemas() {
                 return;
             }
@@ -374,8 +406,12 @@ impl Replica {
         if terms.origin == AppendOrigin::Client && inner.state.has_handed_over() {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
+        if terms.acks == Acks::Leader && self.is_deserted(inner, now.mono) {
+            let message = Some(DESERTED.into());
+            return Err(AppendRejected { message, ..ErrorCode::NotLeaderOrFollower.into() });
+        }
         let (partition, leadership) = ((&**self.topic(), self.id), (epoch, inner.elected));
-        self.refused().check_order(
+        self.guards().refused.check_order(
             partition,
             leadership,
             inner.log.producers(),

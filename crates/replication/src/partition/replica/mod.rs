@@ -24,6 +24,7 @@ mod unsent;
 
 pub use super::faults::LogFault;
 pub use super::features::{AcceptedSchemas, PinRequest, QueueBacklog, TierUsage};
+pub(super) use append::ProduceGuards;
 pub use append::{Acks, AppendOutcome, AppendResults, ProducerAppend, ProducerBatches};
 pub(super) use deletion::Truncation;
 pub(crate) use follow::LeaderOffsets;
@@ -85,8 +86,7 @@ pub struct Replica {
     health: ReplicaHealth,
     retained_start: RetainedStart,
     start_reason: deletion::StartReason,
-    /// The table of the whole broker.
-    refused: OnceLock<Arc<RefusedBatches>>,
+    guards: OnceLock<Arc<ProduceGuards>>,
     /// Held during all steps of a truncation. That of an earlier leader would undo the limit for the recovery point.
     pub(super) truncating: Mutex<()>,
     is_balancer_copy: AtomicBool,
@@ -163,7 +163,7 @@ impl Replica {
             health: ReplicaHealth::after_recovery(view.lost_tail().is_some()),
             retained_start: RetainedStart::default(),
             start_reason: Default::default(),
-            refused: OnceLock::new(),
+            guards: OnceLock::new(),
             truncating: Mutex::default(),
             is_balancer_copy: AtomicBool::new(false),
             had_unclean_election: AtomicBool::new(false),
@@ -261,13 +261,13 @@ impl Replica {
         self.tiering().attach(|| RemoteLog::new(store.clone(), self.id, self.topic.clone()))
     }
 
-    /// Uses the table of the broker, which has refusals from before this replica was opened.
-    pub(super) fn share_refused(&self, refused: &Arc<RefusedBatches>) {
-        self.refused.get_or_init(|| refused.clone());
+    /// Uses those of the broker, which have refusals from before this replica was opened.
+    pub(super) fn share_guards(&self, guards: &Arc<ProduceGuards>) {
+        self.guards.get_or_init(|| guards.clone());
     }
 
-    fn refused(&self) -> &RefusedBatches {
-        self.refused.get_or_init(Arc::default)
+    fn guards(&self) -> &ProduceGuards {
+        self.guards.get_or_init(Arc::default)
     }
 
     /// Whether the balancer is creating this replica, or moving it to another log directory.

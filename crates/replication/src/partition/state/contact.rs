@@ -11,6 +11,18 @@ use std::task::Context;
 use std::time::Duration;
 use tokio::sync::Notify;
 
+/// Idle followers respond every `replica.fetch.wait.max.ms`, by default four times as often.
+const MAX_CONTACT_AGE: Duration = Duration::from_secs(2);
+
+/// The contact of a leader with the other replicas that may be elected next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CandidateContact {
+    NoCandidate,
+    /// All of them still follow.
+    Recent,
+    Lost,
+}
+
 /// The acknowledgements of a replication stream, shared by its partitions.
 ///
 /// Their arrival proves nothing, because any number may have been under way. But a follower checks its roles between a
@@ -65,6 +77,14 @@ impl State {
     /// acknowledged. `None` without such replicas.
     pub fn oldest_candidate_fetch(&self) -> Option<Mono> {
         self.candidates().map(|follower| follower.map_or(Mono::MIN, FollowerState::last_fetch_at)).min()
+    }
+
+    pub(crate) fn candidate_contact(&self, now: Mono) -> CandidateContact {
+        match self.oldest_candidate_fetch() {
+            None => CandidateContact::NoCandidate,
+            Some(at) if at > Mono::MIN && now.since(at) < MAX_CONTACT_AGE => CandidateContact::Recent,
+            Some(_) => CandidateContact::Lost,
+        }
     }
 
     /// The streams of the other replicas that may be elected next. `None` unless each has one.

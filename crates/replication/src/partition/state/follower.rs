@@ -183,12 +183,20 @@ impl FollowerState {
         }
     }
 
+    /// For how long it has lacked records, and neither acknowledged nor received any.
+    pub(super) fn silence(&self, log_end: Offset, now: Mono) -> Duration {
+        self.lag(log_end, now).min(now.since(self.progress_at))
+    }
+
+    pub(super) fn has_progressed_since(&self, time: Mono) -> bool {
+        self.progress_at >= time
+    }
+
     pub(crate) fn exceeded_limit(&self, log_end: Offset, now: Mono, limits: LagLimits) -> Option<IsrReason> {
-        let lag = self.lag(log_end, now);
-        if lag.min(now.since(self.progress_at)) > limits.silence {
+        if self.silence(log_end, now) > limits.silence {
             Some(IsrReason::Silent)
         } else {
-            (lag > limits.lag).then_some(IsrReason::Lagging)
+            (self.lag(log_end, now) > limits.lag).then_some(IsrReason::Lagging)
         }
     }
 

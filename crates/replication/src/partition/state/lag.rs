@@ -22,6 +22,8 @@ const DEFAULT_MAX_LAG: Duration = Duration::from_secs(29);
 const FETCH_GRACE: Duration = Duration::from_secs(1);
 /// The time for a follower to give up its fetch, to probe the leader, and to report the failure to the controller.
 const REPORT_TIME: Duration = Duration::from_millis(6500);
+/// A leader refuses `acks=1` once all its in-sync followers have been silent for this time.
+const MAX_UNSERVED: Duration = Duration::from_secs(2);
 /// With the default settings, the checks coincide with the frames of idle replication streams.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Producers with few bytes in flight follow the pace of the slowest follower, so it would never reach the maximum lag.
@@ -38,22 +40,31 @@ pub struct LagLimits {
     slower: Duration,
     /// The lower bound of `silence` and `lag` for followers that `min.insync.replicas` needs.
     needed: Duration,
+    /// See [`MAX_UNSERVED`].
+    unserved: Duration,
 }
 
 impl LagLimits {
     pub fn of(config: &BrokerConfig) -> LagLimits {
         let settings = &config.replication;
         let needed = settings.fetch_wait_max + REPORT_TIME;
+        let unserved = MAX_UNSERVED.max(settings.fetch_wait_max + FETCH_GRACE);
         if config.is_set("replica.lag.time.max.ms") {
-            return LagLimits { needed, ..LagLimits::both(settings.lag_time_max) };
+            return LagLimits { needed, unserved, ..LagLimits::both(settings.lag_time_max) };
         }
         let silence = settings.lag_time_max.max(settings.fetch_wait_max + FETCH_GRACE);
-        LagLimits { silence, lag: DEFAULT_MAX_LAG.max(silence), slower: MAX_SLOWER_TIME, needed }
+        LagLimits { silence, lag: DEFAULT_MAX_LAG.max(silence), slower: MAX_SLOWER_TIME, needed, unserved }
     }
 
     /// The limits for an explicit `replica.lag.time.max.ms`.
     pub const fn both(limit: Duration) -> LagLimits {
-        LagLimits { silence: limit, lag: limit, slower: MAX_SLOWER_TIME, needed: limit }
+        LagLimits {
+            silence: limit,
+            lag: limit,
+            slower: MAX_SLOWER_TIME,
+            needed: limit,
+            unserved: MAX_UNSERVED,
+        }
     }
 
     /// The limits while the leader's own disk is busy. All requests in flight queue at the slowest of equal disks, and
@@ -65,7 +76,8 @@ impl LagLimits {
     /// The limits while the leader's own commits take this long. A follower with an equally slow disk completes the
     /// commit that it has begun, and then one with the awaited record.
     pub(crate) fn with_commit_time(self, time: Duration) -> LagLimits {
-        LagLimits { silence: self.silence + 2 * time, lag: self.lag + 2 * time, ..self }
+        let [silence, lag, unserved] = [self.silence, self.lag, self.unserved].map(|limit| limit + 2 * time);
+        LagLimits { silence, lag, unserved, ..self }
     }
 
     fn for_needed_follower(self) -> LagLimits {
@@ -105,6 +117,10 @@ impl State {
             return StateUpdate::default();
         }
         let lagging = self.check_followers(now, limits);
+        let is_served =
+            |follower: &FollowerState| follower.silence(self.extent.log_end, now) < limits.unserved;
+        let serves_any = self.in_sync_followers().any(is_served);
+        self.unserved_at = (!serves_any).then_some(now);
         self.history.record(self.extent.log_end, self.high_watermark, now, limits.lag);
         let isr_change = self.shrink(lagging, now, limits);
         StateUpdate { high_watermark: self.advance_high_watermark(), isr_change }
@@ -117,6 +133,17 @@ impl State {
         let lacks = |member: &BrokerId| *member != self.me && !self.followers.get(member).is_some_and(at_end);
         let waited_for = |follower: &FollowerState| follower.is_keeping_up && !at_end(follower);
         self.leads() && (self.assignment.isr.iter().any(lacks) || self.followers.values().any(waited_for))
+    }
+
+    /// Whether the ISR has followers, and none of them has received anything for [`MAX_UNSERVED`]. The controller may
+    /// then elect one of them.
+    pub(crate) fn serves_no_follower(&self) -> bool {
+        let Some(checked) = self.unserved_at else { return false };
+        self.assignment.isr.len() > 1 && !self.in_sync_followers().any(|it| it.has_progressed_since(checked))
+    }
+
+    fn in_sync_followers(&self) -> impl Iterator<Item = &FollowerState> {
+        self.assignment.isr.iter().filter_map(|id| self.followers.get(id))
     }
 
     /// Whether this replica leads, all others in the ISR have records that it has not made durable, and they are enough

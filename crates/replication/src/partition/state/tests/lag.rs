@@ -147,3 +147,23 @@ fn changes_by_the_controller_have_a_reason_too() {
     let expected = [(BrokerId(2), IsrReason::Unavailable), (BrokerId(3), IsrReason::Reassigned)];
     assert_eq!(state.take_isr_events(), expected);
 }
+
+#[test]
+fn a_leader_serves_no_follower_only_while_all_in_sync_ones_receive_nothing() {
+    let after_check = |isr: &[i32], at| {
+        let mut state = leader(isr);
+        state.set_min_insync(2);
+        isr[1..].iter().for_each(|follower| _ = fetch(&mut state, *follower, 0, 0));
+        append_to(&mut state, 10);
+        let _ = state.isr_tick(time(at), defaults());
+        state
+    };
+    assert!(!after_check(&[1, 2, 3], 1_900).serves_no_follower());
+    assert!(!after_check(&[1], 2_000).serves_no_follower());
+    let mut state = after_check(&[1, 2, 3], 2_000);
+    assert!(state.serves_no_follower());
+    let _ = fetch(&mut state, 2, 0, 2_100);
+    assert!(state.serves_no_follower(), "a repeated fetch shows that the response was lost");
+    state.follower_receives(BrokerId(3), BrokerEpoch(13), time(2_200));
+    assert!(!state.serves_no_follower(), "one follower is enough");
+}

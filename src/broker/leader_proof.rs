@@ -1,11 +1,12 @@
-//! Notices that this process has stood still, and finds out whether it still leads its partitions.
+//! Keeps track of whether the controller still lets this broker lead its partitions.
 //!
 //! ```text
-//!   running ── a tick is late ──► in doubt ── a heartbeat is accepted, then the metadata is current ──► running
-//!                                    └─────── or 2 s without an outcome ─────────────────────────────►
+//!   certain ── a tick is late, or the controller is silent ──► in doubt ── 2 s ──► overdue
+//!      ▲                                                          │                   │
+//!      └───────── a heartbeat is accepted, then the metadata is current ◄─────────────┘
 //! ```
-//! In doubt, `acks=1` waits for the commit of its records. The task runs on the thread of the heartbeats, so it is late
-//! whenever they are.
+//! In doubt, `acks=1` waits for the commit of its records. Once the proof is overdue, the followers of each partition
+//! decide. The task runs on the thread of the heartbeats, so it is late whenever they are.
 
 use super::registration::RETRY_INTERVAL;
 use crate::api::BrokerContext;
@@ -18,19 +19,19 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 /// The default session timeout. The controller's own setting counts, so a longer one here proves nothing.
 const MAX_SESSION: Duration = Duration::from_millis(350);
-/// Without a quorum there is no outcome, but no other leader either.
+/// Longer than an election of the controller.
 const MAX_DOUBT: Duration = Duration::from_secs(2);
 
-pub struct PauseWatch {
+pub struct ProofWatch {
     pub node: Arc<BrokerContext>,
     pub heartbeats: HeartbeatSender,
 }
 
-impl PauseWatch {
+impl ProofWatch {
     /// Runs until `desired` is [`DesiredState::Stopped`].
     pub async fn run(mut self, mut desired: watch::Receiver<DesiredState>) {
         let node = self.node.clone();
@@ -38,7 +39,7 @@ impl PauseWatch {
             _ = self.watch() => {}
             _ = desired.wait_for(|desired| *desired == DesiredState::Stopped) => {}
         }
-        node.certainty.renew(Mono::MAX);
+        node.replicas.certainty().renew(Mono::MAX);
     }
 
     async fn watch(&mut self) -> Infallible {
@@ -48,9 +49,26 @@ impl PauseWatch {
         let span = session.min(MAX_SESSION) * 5 / 7;
         // Nobody can replace the only broker, whose idle node then need not wake up.
         let _ = node.metadata.watch().wait_for(|image| image.brokers.iter().nth(1).is_some()).await;
+        let certainty = node.replicas.certainty();
         loop {
-            tick_until_pause(&node, &ticks, span, |until| node.certainty.renew(until)).await;
-            self.resolve_doubt(&ticks, span).await;
+            let renew = |until| {
+                let is_heard = self.heartbeats.is_heard();
+                if is_heard {
+                    certainty.renew(until);
+                }
+                is_heard
+            };
+            tick_until_pause(&node, &ticks, span, renew).await;
+            let overdue = async {
+                sleep(MAX_DOUBT).await;
+                certainty.mark_overdue();
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                () = self.resolve_doubt(&ticks, span) => {}
+                () = overdue => {}
+            }
         }
     }
 
@@ -60,21 +78,23 @@ impl PauseWatch {
         loop {
             tokio::select! {
                 biased;
-                () = tick_until_pause(&node, ticks, span, |_| ()) => {}
-                _ = timeout(MAX_DOUBT, self.confirm()) => return,
+                () = tick_until_pause(&node, ticks, span, |_| true) => {}
+                () = self.confirm() => return,
             }
         }
     }
 
     /// Returns once the replicas have their current roles. After the heartbeat, the controller decides on no fencing
-    /// for this pause. An earlier decision is committed before it answers a command, for which it needs a majority.
+    /// for this silence. An earlier decision is committed before it answers a command, for which it needs a majority.
     async fn confirm(&mut self) {
         let metadata = self.node.metadata.clone();
         let term = || metadata.status().borrow().term;
         let backoff = RetryBackoff::new(RETRY_INTERVAL);
         loop {
             let before = term();
-            if self.heartbeats.send().await && catch_up(&metadata).await.is_ok() && term() == before {
+            let is_suspended = *self.heartbeats.is_suspended.borrow();
+            let is_accepted = !is_suspended && self.heartbeats.send().await && self.heartbeats.is_heard();
+            if is_accepted && catch_up(&metadata).await.is_ok() && term() == before {
                 return self.node.replicas.roles_assigned(metadata.image().applied.index).await;
             }
             backoff.wait().await;
@@ -82,17 +102,19 @@ impl PauseWatch {
     }
 }
 
-/// Calls `on_tick` with the time by which the next tick is due, and returns when one is late.
+/// Calls `on_tick` with the time by which the next tick is due. Returns when one is late, or `on_tick` returns false.
 async fn tick_until_pause(
     node: &BrokerContext,
     ticks: &LeaderHeartbeats,
     span: Duration,
-    on_tick: impl Fn(Mono),
+    on_tick: impl Fn(Mono) -> bool,
 ) {
     let mut now = node.clock.mono();
     loop {
         let due = now.plus(span);
-        on_tick(due);
+        if !on_tick(due) {
+            return;
+        }
         ticks.within(span * 3 / 5).await;
         now = node.clock.mono();
         if now >= due {
