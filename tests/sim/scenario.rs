@@ -7,6 +7,7 @@ mod balancing;
 mod blackout;
 mod combined;
 mod damaged_files;
+mod deaf_controller;
 mod failing_jobs;
 mod fifo;
 mod firewall;
@@ -104,7 +105,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 42] = [
+pub const SCENARIOS: [Scenario; 43] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
@@ -115,6 +116,7 @@ pub const SCENARIOS: [Scenario; 42] = [
     ("blackout", blackout::run),
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
+    ("deaf_controller", deaf_controller::run),
     ("lost_vote", lost_vote::run),
     ("in_doubt", in_doubt::run),
     ("held_stream", held_stream::run),

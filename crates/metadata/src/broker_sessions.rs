@@ -52,6 +52,16 @@ struct Stall {
     checked: Mono,
 }
 
+/// The share of the unfenced brokers that the controller does not hear.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BrokerSilence {
+    /// At most half.
+    OfFew,
+    OfMost,
+    /// Most have sent no heartbeat to this controller in its term.
+    OfMostSinceElection,
+}
+
 /// The sender of a heartbeat, as a member of the quorum.
 #[derive(Clone, Copy, Debug)]
 pub struct HeartbeatSource {
@@ -67,6 +77,8 @@ struct BrokerSession {
     /// The next heartbeat is late from then on.
     late_at: Mono,
     is_late: bool,
+    /// A heartbeat has begun this session.
+    was_heard: bool,
     /// The session has expired, and [`GRACE`] is running.
     is_suspected: bool,
     timeout: Duration,
@@ -139,7 +151,7 @@ impl BrokerSessions {
         self.gaps.note(member, previous.map(|(_, at)| now.since(at)), base);
         let session = BrokerSession::new(epoch, self.session, self.gaps.timeout(member, base), now);
         let next_dial = known.map_or(now, |known| known.next_dial);
-        self.brokers.insert(broker, BrokerSession { next_dial, ..session });
+        self.brokers.insert(broker, BrokerSession { next_dial, was_heard: true, ..session });
         self.expired.remove(&broker);
     }
 
@@ -179,6 +191,24 @@ impl BrokerSessions {
             None => silent > 0 && silent == others().count(),
         };
         hears_few_voters || silent * 2 > others().count() + usize::from(self.brokers.contains_key(&me))
+    }
+
+    /// `None` unless [`BrokerSessions::due`] would return another broker than `me`.
+    pub fn silence_at_expiry(&self, me: BrokerId, now: Mono) -> Option<BrokerSilence> {
+        let others = || self.brokers.iter().filter(|(broker, _)| **broker != me).map(|(_, session)| session);
+        if !others().any(|session| session.is_over(now)) {
+            return None;
+        }
+        let silent = || others().filter(|session| session.silent_at <= now);
+        let is_most = |count: usize| count * 2 > self.brokers.len();
+        // Without a stall, the sessions have had no grace, and only distance or pauses silence the other brokers.
+        Some(if self.stall.is_none() || !is_most(silent().count()) {
+            BrokerSilence::OfFew
+        } else if is_most(silent().filter(|session| !session.was_heard).count()) {
+            BrokerSilence::OfMostSinceElection
+        } else {
+            BrokerSilence::OfMost
+        })
     }
 
     /// Whether a connection attempt that has timed out says something about the broker.
@@ -230,7 +260,7 @@ impl BrokerSessions {
     pub fn due(&mut self, now: Mono) -> Vec<(BrokerId, BrokerEpoch)> {
         let mut due = vec![];
         self.brokers.retain(|broker, session| {
-            let is_over = session.expires <= now && session.is_suspected;
+            let is_over = session.is_over(now);
             due.extend(is_over.then_some((*broker, session.epoch)));
             !is_over
         });
@@ -268,6 +298,10 @@ impl BrokerSessions {
 }
 
 impl BrokerSession {
+    fn is_over(&self, now: Mono) -> bool {
+        self.expires <= now && self.is_suspected
+    }
+
     /// `base` is the timeout of a near broker without gaps.
     fn new(epoch: BrokerEpoch, base: Duration, timeout: Duration, now: Mono) -> BrokerSession {
         BrokerSession {
@@ -275,6 +309,7 @@ impl BrokerSession {
             expires: now.plus(timeout),
             late_at: now.plus(timeout / 2),
             is_late: false,
+            was_heard: false,
             is_suspected: false,
             timeout,
             silent_at: now.plus(base / 2),

@@ -4,6 +4,7 @@
 //!   connection closes ──► a new one is refused ──► the broker is fenced, or the quorum elects another leader
 //!   active broker without a connection ──────────► the same check, until it has one; see `crash_check`
 //!   no heartbeat for broker.session.timeout.ms ──► the broker is fenced
+//!   none from most brokers ──► the leader hands over first; see `controller_handover`
 //!   no request of the leader ──► a majority of the voters agrees, and elects another one
 //!   no response of the leader ──► the same
 //! ```
@@ -12,6 +13,7 @@
 //! a guess. A wrong one moves leaderships and can cost records with `acks=1`. So silence counts only while this node
 //! hears others, and a peer that returns from a pause gets a longer timeout.
 
+use super::controller_handover::ControllerHandover;
 use super::crash_check::CrashCheck;
 use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
@@ -42,6 +44,8 @@ const ELECTION_STAGGER: Duration = Duration::from_millis(120);
 const SILENCE_GRACE: Duration = Duration::from_millis(20);
 /// Between two attempts to replace a silent leader.
 const SILENCE_INTERVAL: Duration = Duration::from_millis(100);
+/// A leader that is replaced for its silence has been silent for longer than this, and one that hands over has not.
+const MAX_TRANSFER_TIME: Duration = Duration::from_millis(350);
 /// Identities kept for one connection. A node has two.
 const MAX_IDENTITIES: usize = 8;
 /// Longest sleep between two checks.
@@ -125,14 +129,20 @@ impl FailureDetector {
         let mut status = self.quorum.status();
         let mut images = self.metadata.watch();
         let mut leadership: Option<(u64, BrokerSessions)> = None;
-        let mut previous_leader = None;
+        let (mut previous_leader, mut followed_term) = (None, None);
+        let mut handover = ControllerHandover::default();
         let mut crashes = CrashCheck::new(self.quorum.clone(), self.client.clone(), self.listener.clone());
         let mut dials = FuturesUnordered::new();
         loop {
             {
                 let now = status.borrow_and_update();
-                self.start_sessions(&now, &mut leadership, previous_leader);
+                self.start_sessions(&now, &mut leadership, previous_leader, &mut handover);
                 previous_leader = self.other_leader(&now).or(previous_leader);
+                if let Some(leader) = now.leader.filter(|leader| *leader != now.node_id)
+                    && followed_term.replace(now.term) != Some(now.term)
+                {
+                    handover.follows(leader);
+                }
             }
             crashes.update(&self.metadata);
             let next = |(_, sessions): &(u64, BrokerSessions)| {
@@ -153,11 +163,14 @@ impl FailureDetector {
             }
             // All queued heartbeats count before any session expires.
             for event in first.into_iter().chain(std::iter::from_fn(|| events.try_recv().ok())) {
+                if let PeerEvent::Disconnected(PeerIdentity::Member(member)) = event {
+                    handover.disconnected(member);
+                }
                 self.handle(event, leadership.as_mut().map(|(_, sessions)| sessions));
             }
             if let Some((_, sessions)) = &mut leadership {
                 failed_dial.into_iter().for_each(|dial| self.fence_crashed(dial, sessions));
-                self.fence_expired(sessions);
+                self.fence_expired(sessions, &mut handover).await;
                 self.report_late(sessions);
                 let unconnected = sessions.to_dial(self.clock.mono()).into_iter();
                 dials.extend(unconnected.filter_map(|broker| self.dial_broker(&crashes, broker)));
@@ -166,13 +179,28 @@ impl FailureDetector {
     }
 
     /// Fences the brokers whose sessions have expired. This node is alive.
-    fn fence_expired(&self, sessions: &mut BrokerSessions) {
+    async fn fence_expired(&self, sessions: &mut BrokerSessions, handover: &mut ControllerHandover) {
         let now = self.clock.mono();
         sessions.update(&self.metadata.image(), now);
+        let silence = sessions.silence_at_expiry(self.node, now);
+        if silence.is_some_and(|silence| handover.decide(silence, now)) && self.hand_over().await {
+            return;
+        }
         let due = sessions.due(now).into_iter().filter(|(broker, _)| *broker != self.node);
         due.for_each(|(broker, epoch)| {
             self.fence(broker, epoch, "its session has expired without a heartbeat")
         });
+    }
+
+    /// Returns whether this node has lost its role.
+    async fn hand_over(&self) -> bool {
+        let status = self.quorum.status();
+        if status.borrow().voters.len() == 1 {
+            return false;
+        }
+        tracing::warn!("most brokers send no heartbeats to this controller; handing over to another one");
+        self.quorum.hand_over().await;
+        !status.borrow().is_leader()
     }
 
     fn report_late(&self, sessions: &mut BrokerSessions) {
@@ -195,6 +223,7 @@ impl FailureDetector {
         status: &QuorumStatus,
         leadership: &mut Option<(u64, BrokerSessions)>,
         previous_leader: Option<BrokerId>,
+        handover: &mut ControllerHandover,
     ) {
         if !status.leader_ready || metadata::features::needs_lift(&self.metadata.image()) {
             *leadership = None;
@@ -211,6 +240,10 @@ impl FailureDetector {
             Some(_) if self.quorum.may_be_cut_off() => sessions.allow_to_resume(now),
             Some(previous) => sessions.was_silent(previous, self.quorum.other_leader_silence(), now),
             None => {}
+        }
+        let round_trip = previous_leader.map_or(Duration::ZERO, |previous| self.source(previous).round_trip);
+        if self.quorum.other_leader_silence() >= MAX_TRANSFER_TIME + round_trip * 2 {
+            handover.predecessor_was_silent();
         }
         self.logged_fences.lock().clear();
         *leadership = Some((status.term, sessions));

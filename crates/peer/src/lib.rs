@@ -42,6 +42,7 @@ mod bootstrap;
 mod broker_connector;
 mod console_user;
 mod controller_endpoints;
+mod controller_handover;
 mod crash_check;
 mod failure_detector;
 mod feature_levels;

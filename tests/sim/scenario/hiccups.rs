@@ -42,7 +42,8 @@ pub fn run(seed: u64) -> Outcome {
     if nodes == 5 {
         // Most brokers, but only one voter.
         let voter = world.rng.below(3);
-        fail(world, &[voter, 3, 4], SLOWEST_FAILOVER);
+        // The controller hands over first. If it is that voter, an election precedes.
+        fail(world, &[voter, 3, 4], 2 * SLOWEST_FAILOVER + FAST_FAILOVER);
     }
     cluster.finish(|_| {})
 }

@@ -92,11 +92,11 @@ fn a_leader_that_reaches_no_follower_stops_acknowledging(world: &mut World, clie
     split(world, &[LEADER], &[FOLLOWER], false);
 }
 
-fn controller(world: &World) -> Machine {
+pub(super) fn controller(world: &World) -> Machine {
     world.places[world.controller().expect("an active controller")].hardware.id
 }
 
-fn split(world: &World, some: &[Machine], others: &[Machine], is_cut: bool) {
+pub(super) fn split(world: &World, some: &[Machine], others: &[Machine], is_cut: bool) {
     let pairs = some.iter().flat_map(|one| others.iter().map(|other| (*one, *other)));
     for (from, to) in pairs.flat_map(|(one, other)| [(one, other), (other, one)]) {
         if is_cut { world.net.hold(from, to) } else { world.net.release(from, to) }
