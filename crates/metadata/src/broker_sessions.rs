@@ -200,20 +200,25 @@ impl BrokerSessions {
             return None;
         }
         let silent = || others().filter(|session| session.silent_at <= now);
-        let is_most = |count: usize| count * 2 > self.brokers.len();
         // Without a stall, the sessions have had no grace, and only distance or pauses silence the other brokers.
-        Some(if self.stall.is_none() || !is_most(silent().count()) {
+        Some(if self.stall.is_none() || !self.is_most(silent().count()) {
             BrokerSilence::OfFew
-        } else if is_most(silent().filter(|session| !session.was_heard).count()) {
+        } else if self.is_most(silent().filter(|session| !session.was_heard).count()) {
             BrokerSilence::OfMostSinceElection
         } else {
             BrokerSilence::OfMost
         })
     }
 
-    /// Whether a connection attempt that has timed out says something about the broker.
+    /// Whether a connection attempt that has timed out says something about the broker. It does not while a new
+    /// controller has yet to hear most brokers.
     pub fn is_unreachable_alone(&self, broker: BrokerId, epoch: BrokerEpoch) -> bool {
-        self.stall.is_none() && self.connected.get(&broker) != Some(&epoch)
+        let unheard = self.brokers.values().filter(|session| !session.was_heard).count();
+        self.stall.is_none() && !self.is_most(unheard) && self.connected.get(&broker) != Some(&epoch)
+    }
+
+    fn is_most(&self, brokers: usize) -> bool {
+        brokers * 2 > self.brokers.len()
     }
 
     /// The broker's heartbeat connection has closed. It may have another one, which its next heartbeat will show.
@@ -479,6 +484,18 @@ mod tests {
         let restless_voter = |now| now % 500;
         let fenced = fencings(3, |broker, now| broker == 2 && now > 1_000, restless_voter);
         assert!(matches!(fenced[..], [(2, ..2_700)]), "{fenced:?}");
+    }
+
+    #[test]
+    fn a_timeout_counts_against_a_broker_only_once_the_controller_has_heard_others() {
+        let mut sessions = empty();
+        let first = BrokerSession::new(BrokerEpoch(5), SESSION, SESSION, time(0));
+        sessions.brokers.extend([1, 2, 3].map(|broker| (BrokerId(broker), first)));
+        let counts = [1, 2].map(|heard| {
+            heartbeat(&mut sessions, heard, 5, 10);
+            sessions.is_unreachable_alone(BrokerId(3), BrokerEpoch(5))
+        });
+        assert_eq!(counts, [false, true]);
     }
 
     #[test]

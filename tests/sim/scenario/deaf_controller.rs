@@ -15,9 +15,10 @@ const BROKERS: [Machine; 3] = [4, 5, 6];
 const GRACE: u64 = 9_000;
 /// The session timeout, a grace period and a commit, ms.
 const FENCING: u64 = 600;
-/// Afterwards every controller may hand over again, ms.
-const CALM: u64 = 60_000;
+/// The time for all controllers to try the ports of the brokers, ms.
+const CALM: u64 = 3_000;
 
+/// One for each seed, in turn.
 const CHECKS: &[fn(&mut World)] = &[
     a_controller_behind_a_firewall_hands_over,
     one_that_takes_over_from_a_stopped_controller_hands_over_too,
@@ -29,11 +30,10 @@ pub fn run(seed: u64) -> Outcome {
     let setup = Setup { overrides: vec![ONLY_CONTROLLERS], ..Setup::plain(6, false) };
     let mut world = World::new(seed, |_| setup);
     (0..world.places.len()).for_each(|at| world.start(at));
-    for check in CHECKS {
-        wait_until_healthy(&mut world);
-        world.run_until(CALM, |_| false);
-        check(&mut world);
-    }
+    wait_until_healthy(&mut world);
+    world.run_until(CALM, |_| false);
+    CHECKS[seed as usize % CHECKS.len()](&mut world);
+    wait_until_healthy(&mut world);
     Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
 }
 
@@ -74,6 +74,7 @@ fn crashed_brokers_are_fenced_at_once(world: &mut World) {
     BROKERS[1..].iter().for_each(|id| world.kill(place_of(*id)));
     assert!(world.run_until(FENCING, |world| fenced(world) == 2), "{}", world.state());
     assert_eq!(term(world), before);
+    BROKERS[1..].iter().for_each(|id| world.start(place_of(*id)));
 }
 
 fn term(world: &World) -> u64 {
