@@ -20,7 +20,7 @@ use crate::world::World;
 use common::types::{BrokerId, TopicPartition};
 use drave::broker::View;
 use futures_util::future::FutureExt;
-use monitor::{Fault, LAG_LIMIT, Monitor, SILENCE_LIMIT, Sample};
+use monitor::{Fault, LAG_LIMIT, Monitor, SILENCE_LIMIT, STALL_LIMIT, Sample};
 use parking_lot::Mutex;
 use plan::Plan;
 use storage::disk::fault::Rng;
@@ -116,15 +116,16 @@ impl Run {
 
     fn silence_follower(&mut self) {
         let since = self.world.now();
-        self.fault = Some(Fault::Silent { since });
         let disk = self.world.places[place_of(self.follower)].hardware.data.clone();
         let (from, to) =
             choose(&mut self.world.rng, &[(self.leader, self.follower), (self.follower, self.leader)]);
         if self.plan.syncs && self.world.rng.one_in(2) {
             self.world.note("the follower's fsyncs stall");
+            self.fault = Some(Fault::Silent { since, limit: STALL_LIMIT });
             disk.set(Speed::Stalled);
         } else {
             self.world.note(&format!("packets from node {from} to node {to} are held"));
+            self.fault = Some(Fault::Silent { since, limit: SILENCE_LIMIT });
             self.world.net.hold(from, to);
         }
         // The monitors enforce the deadline of each partition.

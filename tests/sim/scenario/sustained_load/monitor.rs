@@ -5,6 +5,8 @@ use crate::client::load::Traffic;
 
 /// The time in which a leader detects a silent follower, ms: 1.5 s, and the interval of its checks.
 pub const SILENCE_LIMIT: u64 = 2_000;
+/// The same for a follower whose disk hangs, ms. It receives records for another 0.5 s, and completes their frame.
+pub const STALL_LIMIT: u64 = 3_000;
 /// The maximum age of the oldest record that a member of the ISR lacks, ms.
 pub const LAG_LIMIT: u64 = 30_000;
 /// The time in which a leader removes a follower that is much slower than another, ms: 10 s, and one more check.
@@ -16,7 +18,11 @@ const ISR_CHANGE_ROUND_TRIPS: u64 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
     Disconnected,
-    Silent { since: u64 },
+    /// It has to leave the ISR within `limit`.
+    Silent {
+        since: u64,
+        limit: u64,
+    },
     Slow,
 }
 
@@ -98,7 +104,7 @@ impl Monitor {
         let offset = self.follower_end;
         let Some(sent) = traffic.sent_at(offset) else { return Ok(()) };
         let deadline = match fault {
-            Fault::Silent { since } => sent.max(since) + SILENCE_LIMIT,
+            Fault::Silent { since, limit } => sent.max(since) + limit,
             // The other follower lags by at most the commit bound, and this one may lag twice as much.
             Fault::Slow if self.replicas > 2 => {
                 sent + LAG_LIMIT.min(SILENCE_LIMIT + 2 * self.commit_bound + SLOWER_LIMIT)
