@@ -1,6 +1,6 @@
 # docker build -t drave .                                     the default image, which replaces those of Kafka
 # docker build -t drave:latest-static --target static .       a small one: the server alone, without a shell
-FROM rust:1.95-bookworm AS toolchain
+FROM rust:1.100-bookworm AS toolchain
 RUN apt-get update && apt-get install --yes --no-install-recommends bash-static busybox-static python3
 WORKDIR /src
 

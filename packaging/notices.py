@@ -24,6 +24,8 @@ GRANT = re.compile(
 )
 # These crates are published without a licence text. Each offers Apache-2.0, whose text names no copyright holder.
 WITHOUT_TEXT = {"asn1-rs-impl", "openraft", "openraft-macros", "openraft-rt", "openraft-rt-tokio", "p12-keystore"}
+# These crates are part of mimalloc's repository, and only the copy of its C library has that repository's licence.
+OF_MIMALLOC = {"libmimalloc-sys", "mimalloc"}
 # Paths with licences that do not apply: of LZ4 only lib/ is compiled, and Zstandard is used under BSD, not the GPL.
 UNUSED = {
     "lz4-sys": ("liblz4/contrib/", "liblz4/examples/", "liblz4/programs/", "liblz4/tests/"),
@@ -75,6 +77,8 @@ def crate_texts(package: dict[str, Any]) -> dict[str, str]:
     # Subdirectories contain the licences of vendored code.
     files = [str(path.relative_to(folder)) for path in folder.rglob("*") if is_notice(path)]
     texts = {file: read(folder / file) for file in files if not file.startswith(UNUSED.get(name, ()))}
+    if name in OF_MIMALLOC:
+        texts["LICENSE"] = read(folder.with_name(f"libmimalloc-sys-{package['version']}") / "mimalloc/LICENSE")
     if not any(GRANT.search(text) for file, text in texts.items() if "/" not in file.removeprefix("LICENSES/")):
         if name not in WITHOUT_TEXT or "Apache-2.0" not in re.split("/| OR ", package["license"] or ""):
             sys.exit(f"notices.py: {folder} has no licence text. If it offers Apache-2.0, add it to WITHOUT_TEXT.")

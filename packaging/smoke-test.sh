@@ -18,7 +18,7 @@ check_notices() {
   grep -qs 'Apache License' "$1/LICENSE" || fail "LICENSE is missing"
   [ -s "$notices" ] || fail "THIRD-PARTY-NOTICES is missing"
   for pattern in '^tokio ' '^openraft ' '^Rust standard library ' '] NOTICE' '] aws-lc/LICENSE' '] zstd/LICENSE' \
-    '] liblz4/lib/LICENSE' '/mimalloc/.*LICENSE' 'Permission is hereby granted' "${@:2}"; do
+    '] liblz4/lib/LICENSE' '] mimalloc/LICENSE' 'Permission is hereby granted' "${@:2}"; do
     grep -q "$pattern" "$notices" || fail "THIRD-PARTY-NOTICES has no line that matches '$pattern'"
   done
 }

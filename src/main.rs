@@ -37,6 +37,9 @@ use tracing_subscriber::util::SubscriberInitExt;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+// Only a release build calls its macro.
+use commit as _;
+
 #[cfg(not(debug_assertions))]
 const HEAD: &str = commit::head!();
 /// A debug build has no commit: each new one would link the program again.
@@ -115,14 +118,14 @@ fn run_dev(args: DevArgs) -> ExitCode {
         dev::run(&options).map(ExitCode::from)
     };
     outcome.unwrap_or_else(|error| {
-        failed(&error);
+        report(&error);
         ExitCode::from(error.exit_code())
     })
 }
 
 fn command_failed(error: &CommandError) -> ExitCode {
     if !matches!(error, CommandError::Reported) {
-        failed(&error.message());
+        report(&error.message());
     }
     ExitCode::from(error.exit_code())
 }
@@ -259,8 +262,12 @@ fn probe(at: &config::HostPort) -> ExitCode {
 }
 
 fn failed(line: &dyn std::fmt::Display) -> ExitCode {
-    write_error(&fitted_message(&format!("drave: {line}\n")));
+    report(line);
     ExitCode::FAILURE
+}
+
+fn report(line: &dyn std::fmt::Display) {
+    write_error(&fitted_message(&format!("drave: {line}\n")));
 }
 
 fn write_error(text: &str) {

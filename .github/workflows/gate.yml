@@ -27,7 +27,7 @@ jobs:
     timeout-minutes: 150
     # The script installs Debian packages, and the tests of full disks mount file systems. The last two options are for Docker in Docker.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /var/lib/docker
     steps:
       - uses: actions/checkout@v5

@@ -142,7 +142,7 @@ mod tests {
 
     fn is_up_to_date(candidates: &Candidates, term: u64, last: Option<LogId>) -> bool {
         let vote = Vote::new(term, 2);
-        candidates.is_up_to_date(&VoteRequest { vote, last_log_id: last, leadership_transfer: false })
+        candidates.is_up_to_date(&VoteRequest::new(vote, last))
     }
 
     fn response(last_log_id: Option<LogId>) -> VoteResponse<Types> {
@@ -167,7 +167,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_restored_voter_votes_but_does_not_lead_while_another_is_missing() {
         let candidates = Candidates::default();
-        let own = VoteRequest { vote: Vote::new(4, 1), last_log_id: id(3, 7), leadership_transfer: false };
+        let own = VoteRequest::new(Vote::new(4, 1), id(3, 7));
         candidates.start([2, 3].into_iter(), true);
         candidates.note_response(2, &response(id(3, 7)));
         tokio::time::advance(VOTERS_TIMEOUT).await;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use openraft::entry::RaftEntry;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, VoteRequest, VoteResponse};
 use openraft::{EntryPayload, Membership};
 
 use crate::codec::{Coded, decode};
-use crate::message::{Request, Response, SnapshotChunk};
+use crate::message::{AppendResponse, Request, Response, SnapshotChunk, ignoring_lease};
 use crate::store::{Head, WalFrame, WalRecord, frame};
 use crate::types::{Entry, LogId, Member, OpaqueCommand, SnapshotMeta, StoredMembership, Vote};
 
@@ -59,8 +59,8 @@ fn requests() -> Vec<Request> {
     let chunk = SnapshotChunk { vote, meta: meta(), total: 10, crc: 11, offset: 6, part };
     vec![
         Request::Append(append),
-        Request::Vote(VoteRequest { vote, last_log_id: last, leadership_transfer: true }),
-        Request::PreVote(VoteRequest { vote, last_log_id: None, leadership_transfer: false }),
+        Request::Vote(ignoring_lease(VoteRequest::new(vote, last))),
+        Request::PreVote(VoteRequest::new(vote, None)),
         Request::Chunk(chunk),
         Request::TransferLeader(openraft::raft::TransferLeaderRequest::new(vote, 2, last)),
         Request::KeepAlive(vote),
@@ -71,10 +71,9 @@ fn responses() -> Vec<Response> {
     let vote = Vote::new(3, 1);
     let last = Some(id(2, 9));
     vec![
-        Response::Append(AppendEntriesResponse::Success),
-        Response::Append(AppendEntriesResponse::PartialSuccess(last)),
-        Response::Append(AppendEntriesResponse::Conflict),
-        Response::Append(AppendEntriesResponse::HigherVote(vote)),
+        Response::Append(AppendResponse::Success),
+        Response::Append(AppendResponse::Conflict),
+        Response::Append(AppendResponse::HigherVote(vote)),
         Response::Vote(VoteResponse { vote, vote_granted: true, last_log_id: last }),
         Response::Chunk(true),
         Response::Installed(vote),

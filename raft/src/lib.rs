@@ -37,7 +37,6 @@ mod reachability;
 mod receiver;
 mod resumption;
 mod round_trips;
-mod runtime;
 mod scrubber;
 mod settings;
 mod snapshot;

@@ -3,9 +3,7 @@
 use std::io;
 
 use bytes::{Buf, BufMut, Bytes};
-use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
-};
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest, VoteResponse};
 
 use crate::codec::{Coded, decode, malformed};
 use crate::types::{Entry, LogId, SnapshotMeta, Types, Vote};
@@ -43,7 +41,7 @@ pub(crate) struct SnapshotChunk {
 }
 
 pub(crate) enum Response {
-    Append(AppendEntriesResponse<Types>),
+    Append(AppendResponse),
     /// The response to [`Request::Vote`] and [`Request::PreVote`].
     Vote(VoteResponse<Types>),
     /// `true` if the next chunk is expected, `false` if the snapshot has to start again.
@@ -54,6 +52,20 @@ pub(crate) enum Response {
     TransferLeader(bool),
     /// Confirms nothing: it extends no lease.
     KeepAlive,
+}
+
+/// The sender knows the entries that it refers to.
+pub(crate) enum AppendResponse {
+    Success,
+    /// The log lacks the entry before those of the request.
+    Conflict,
+    HigherVote(Vote),
+}
+
+/// Asks the voters to ignore the lease of their leader, whichever that is. A message has only a flag for that, so the
+/// receiver replaces the vote that stands for it: see [`crate::receiver::vote`].
+pub(crate) fn ignoring_lease(request: VoteRequest<Types>) -> VoteRequest<Types> {
+    VoteRequest { leadership_transfer_from: Some(request.vote), ..request }
 }
 
 impl Request {
@@ -126,9 +138,7 @@ impl Response {
     /// The vote of the peer, if the response has one.
     pub fn vote(&self) -> Option<&Vote> {
         match self {
-            Response::Append(AppendEntriesResponse::HigherVote(vote)) | Response::Installed(vote) => {
-                Some(vote)
-            }
+            Response::Append(AppendResponse::HigherVote(vote)) | Response::Installed(vote) => Some(vote),
             Response::Vote(answer) => Some(&answer.vote),
             Response::Append(_) | Response::Chunk(_) | Response::TransferLeader(_) | Response::KeepAlive => {
                 None
@@ -205,13 +215,13 @@ impl Coded for VoteRequest<Types> {
     fn put(&self, out: &mut Vec<u8>) {
         self.vote.put(out);
         self.last_log_id.put(out);
-        self.leadership_transfer.put(out);
+        self.leadership_transfer_from.is_some().put(out);
     }
 
     fn get(from: &mut Bytes) -> io::Result<Self> {
         let vote = Vote::get(from)?;
-        let last_log_id = Option::get(from)?;
-        Ok(VoteRequest { vote, last_log_id, leadership_transfer: bool::get(from)? })
+        let request = VoteRequest::new(vote, Option::get(from)?);
+        Ok(if bool::get(from)? { ignoring_lease(request) } else { request })
     }
 }
 
@@ -229,16 +239,12 @@ impl Coded for VoteResponse<Types> {
     }
 }
 
-impl Coded for AppendEntriesResponse<Types> {
+impl Coded for AppendResponse {
     fn put(&self, out: &mut Vec<u8>) {
         match self {
-            AppendEntriesResponse::Success => out.put_u8(0),
-            AppendEntriesResponse::PartialSuccess(upto) => {
-                out.put_u8(1);
-                upto.put(out);
-            }
-            AppendEntriesResponse::Conflict => out.put_u8(2),
-            AppendEntriesResponse::HigherVote(vote) => {
+            AppendResponse::Success => out.put_u8(0),
+            AppendResponse::Conflict => out.put_u8(2),
+            AppendResponse::HigherVote(vote) => {
                 out.put_u8(3);
                 vote.put(out);
             }
@@ -247,10 +253,9 @@ impl Coded for AppendEntriesResponse<Types> {
 
     fn get(from: &mut Bytes) -> io::Result<Self> {
         match from.try_get_u8()? {
-            0 => Ok(AppendEntriesResponse::Success),
-            1 => Ok(AppendEntriesResponse::PartialSuccess(Option::get(from)?)),
-            2 => Ok(AppendEntriesResponse::Conflict),
-            3 => Ok(AppendEntriesResponse::HigherVote(Vote::get(from)?)),
+            0 => Ok(AppendResponse::Success),
+            2 => Ok(AppendResponse::Conflict),
+            3 => Ok(AppendResponse::HigherVote(Vote::get(from)?)),
             other => Err(malformed(format!("unknown kind of append response: {other}"))),
         }
     }

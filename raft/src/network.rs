@@ -12,7 +12,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
@@ -25,7 +25,7 @@ use crate::codec::weight;
 use crate::elections::ForcedElections;
 use crate::heartbeats::LeaderHeartbeats;
 use crate::leader_contact::Reception;
-use crate::message::{Request, Response, SnapshotChunk, is_implausible};
+use crate::message::{AppendResponse, Request, Response, SnapshotChunk, ignoring_lease, is_implausible};
 use crate::reachability::LeaderProbes;
 use crate::round_trips::RoundTrips;
 use crate::settings::DiskExecutor;
@@ -223,16 +223,16 @@ impl PeerNetwork {
 
 /// Asks whether the receiver misses the leader, in the form of a pre-vote that Raft cannot grant.
 fn leader_query(member: u64) -> VoteRequest<Types> {
-    VoteRequest { leadership_transfer: true, ..probe(member) }
+    ignoring_lease(probe(member))
 }
 
 pub(crate) fn is_leader_query(vote: &VoteRequest<Types>) -> bool {
-    vote.leadership_transfer && vote.vote.leader_id.term == 0
+    vote.leadership_transfer_from.is_some() && vote.vote.leader_id.term == 0
 }
 
 /// A pre-vote that no member grants.
 pub(crate) fn probe(member: u64) -> VoteRequest<Types> {
-    VoteRequest { vote: Vote::new(0, member), last_log_id: None, leadership_transfer: false }
+    VoteRequest::new(Vote::new(0, member), None)
 }
 
 type Failure = Unreachable<Types>;
@@ -390,20 +390,21 @@ impl RaftNetworkV2<Types> for PeerLink {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let sent = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let previous = rpc.prev_log_id;
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
         let limit = entries_timeout(&rpc.entries);
         let request = Request::Append(rpc);
         let response = match limit {
             Some(limit) => self.call(&request, limit).await?,
             None => self.send_heartbeat(&request, option.hard_ttl()).await?,
         };
-        match response {
-            // Entries that were never sent to the peer would count as committed.
-            Response::Append(AppendEntriesResponse::PartialSuccess(upto)) if upto > sent => {
-                Err(self.unexpected_response().into())
+        match (response, previous) {
+            (Response::Append(AppendResponse::Success), _) => Ok(Ok(last)),
+            (Response::Append(AppendResponse::Conflict), Some(log_id)) => {
+                Ok(Err(AppendError::Conflict { log_id, hint: None }))
             }
-            Response::Append(response) => Ok(response),
+            (Response::Append(AppendResponse::HigherVote(vote)), _) => Ok(Err(AppendError::HigherVote(vote))),
             _ => Err(self.unexpected_response().into()),
         }
     }
@@ -413,8 +414,9 @@ impl RaftNetworkV2<Types> for PeerLink {
         mut rpc: VoteRequest<Types>,
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        // This flag makes voters ignore the lease.
-        rpc.leadership_transfer |= self.network.forced_elections.include(rpc.vote.leader_id.term);
+        if self.network.forced_elections.include(rpc.vote.leader_id.term) {
+            rpc = ignoring_lease(rpc);
+        }
         let mine = (rpc.last_log_id, rpc.vote.leader_id);
         let response = self.request_vote(rpc, Request::Vote, option.hard_ttl()).await?;
         if self.is_split_vote(&response, mine) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::errors::{self, ClientWriteError, Fatal, ForwardReason, RaftError};
-use openraft::{Config, LinearizerOption, ReadPolicy};
+use openraft::{LinearizerOption, ReadPolicy};
 use storage::disk::Disk;
 use storage::log::Finding;
 use tokio::spawn;
@@ -123,7 +123,6 @@ impl Quorum {
         let config =
             openraft_config(&settings).validate().map_err(|e| StartError::Settings(e.to_string()))?;
         let (store, snapshots) = open(disk, &settings).await?;
-        let config = Arc::new(Config { enable_elect: !store.is_repairing(), ..config });
         let applier = Applier::new(machine, snapshots.clone(), settings.executor.clone());
         let (dropped, addresses) = (applier.dropped_secrets(), Addresses::default());
         let candidates = Candidates::default();
@@ -138,9 +137,13 @@ impl Quorum {
             failed_read: Arc::default(),
         };
         let has_log = !store.is_empty() && !store.is_repairing();
+        let config = Arc::new(config);
         let raft = openraft::Raft::new(settings.node_id, config, network.clone(), store.clone(), applier);
         let fatal = |fatal: Fatal<Types>| StartError::Fatal(fatal.to_string());
-        let raft = raft.await.map_err(fatal)?;
+        let raft = raft.await.map_err(|error| match error {
+            RaftError::APIError(error) => StartError::Settings(error.to_string()),
+            RaftError::Fatal(error) => fatal(error),
+        })?;
         if has_log {
             let known = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
             let known = known.await.map_err(fatal)?;
@@ -266,9 +269,8 @@ impl Quorum {
             voters.into_iter().map(|(id, addr)| (id, Member { addr })).collect();
         self.raft.initialize(members).await.map_err(|e| match e {
             RaftError::APIError(errors::InitializeError::NotAllowed(_)) => InitializeError::NotEmpty,
-            RaftError::APIError(errors::InitializeError::NotInMembers(e)) => {
-                InitializeError::NotAVoter(e.node_id)
-            }
+            // Only a membership without any voter is invalid.
+            RaftError::APIError(_) => InitializeError::NotAVoter(self.status.borrow().node_id),
             RaftError::Fatal(_) => InitializeError::Stopped,
         })
     }

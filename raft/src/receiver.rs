@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{AppendEntriesRequest, AppendError, VoteRequest, VoteResponse};
 use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 use tokio::spawn;
@@ -16,7 +16,7 @@ use crate::candidates::Candidates;
 use crate::gaps::PeerGaps;
 use crate::heartbeats::LeaderHeartbeats;
 use crate::leader_contact::LeaderContact;
-use crate::message::{Request, Response, SnapshotChunk, is_implausible};
+use crate::message::{AppendResponse, Request, Response, SnapshotChunk, is_implausible};
 use crate::network::is_leader_query;
 use crate::reachability::LeaderProbes;
 use crate::resumption::is_intact_query;
@@ -39,7 +39,7 @@ pub(crate) struct Incoming {
     pub gaps: PeerGaps,
     settings: QuorumSettings,
     candidates: Candidates,
-    store: Store,
+    pub store: Store,
     pub heartbeats: LeaderHeartbeats,
     pub leader_probes: LeaderProbes,
     /// The highest term of a leader that has sent entries. The store has it only once the vote is durable.
@@ -97,7 +97,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
         {
             Response::Vote(refuse(raft, vote).await?)
         }
-        Request::Vote(vote) => Response::Vote(raft.vote(vote).await.ok()?),
+        Request::Vote(request) => Response::Vote(vote(raft, request).await?),
         Request::PreVote(vote) => Response::Vote(raft.pre_vote(vote).await.ok()?),
         Request::Chunk(chunk) => receive_chunk(raft, incoming, chunk).await?,
         Request::TransferLeader(_) if incoming.store.is_repairing() => Response::TransferLeader(false),
@@ -112,6 +112,14 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
 /// Whether this member leads. It then gets no requests of a leader.
 pub(crate) fn leads(raft: &Raft) -> bool {
     raft.metrics().borrow_watched().state == ServerState::Leader
+}
+
+/// openraft ignores a lease only if the request names the leader that this member follows. No read relies on leases.
+pub(crate) async fn vote(raft: &Raft, mut request: VoteRequest<Types>) -> Option<VoteResponse<Types>> {
+    if let Some(leader) = &mut request.leadership_transfer_from {
+        *leader = raft.with_raft_state(|state| *state.vote_ref()).await.ok()?;
+    }
+    raft.vote(request).await.ok()
 }
 
 /// A pre-vote changes no state here, and its response has the same form.
@@ -129,15 +137,18 @@ async fn receive_entries(
 ) -> Option<Response> {
     let term = append.vote.leader_id.term;
     let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
-    let response = raft.append_entries(append).await.ok()?;
-    let is_accepted = matches!(response, AppendEntriesResponse::Success);
+    let response = match raft.append_entries(append).await.ok()? {
+        Ok(_) => AppendResponse::Success,
+        Err(AppendError::Conflict { .. }) => AppendResponse::Conflict,
+        Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
+    };
+    let is_accepted = matches!(response, AppendResponse::Success);
     if incoming.store.is_repairing() && is_accepted && incoming.candidates.has_all_committed(term, last) {
         // In a task of its own, because the leader may give up this request before the disk responds.
-        let (raft, store) = (raft.clone(), incoming.store.clone());
+        let store = incoming.store.clone();
         spawn(async move {
-            match store.finish_repair().await {
-                Ok(()) => raft.runtime_config().elect(true),
-                Err(error) => tracing::warn!(%error, "failed to finish the repair of the metadata log"),
+            if let Err(error) = store.finish_repair().await {
+                tracing::warn!(%error, "failed to finish the repair of the metadata log");
             }
         });
     }

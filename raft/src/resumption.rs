@@ -14,7 +14,9 @@ use futures_util::future::join_all;
 use openraft::raft::VoteRequest;
 
 use crate::applier::Applier;
+use crate::message::ignoring_lease;
 use crate::network::{PeerNetwork, probe};
+use crate::receiver;
 use crate::status::QuorumStatus;
 use crate::store::Store;
 use crate::transport::PeerMember;
@@ -65,8 +67,8 @@ pub(crate) fn is_intact_query(vote: &VoteRequest<Types>) -> bool {
 /// Starts an election in `term`. openraft only counts up, so this member first votes for nobody in the term before.
 pub(crate) async fn elect_in(term: u64, raft: &Raft, store: &Store, network: &PeerNetwork) {
     let vote = Vote::new(term - 1, u64::MAX);
-    let voted = raft.vote(VoteRequest { vote, last_log_id: store.last(), leadership_transfer: true }).await;
-    if voted.is_ok_and(|voted| voted.vote_granted) {
+    let voted = receiver::vote(raft, ignoring_lease(VoteRequest::new(vote, store.last()))).await;
+    if voted.is_some_and(|voted| voted.vote_granted) {
         network.forced_elections.replace_leader(raft, term - 1).await;
     }
 }

@@ -133,14 +133,15 @@ pub(crate) fn openraft_config(settings: &QuorumSettings) -> Config {
         heartbeat_interval: millis(settings.heartbeat),
         election_timeout_min: millis(settings.election_min),
         election_timeout_max: millis(settings.election_max),
+        // `Timers` sends the heartbeats, and enables elections while they may be needed.
+        enable_tick: false,
+        enable_elect: false,
         enable_pre_vote: Some(true),
         // A leader that restarts may have lost entries that it had sent but not synced. In the same term it would write
         // others at their positions. In a new term it cannot.
         enable_leader_restore: Some(false),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(settings.snapshot_entries),
         max_in_snapshot_log_to_keep: settings.keep_entries,
-        // A follower gets log entries as long as the leader has them, and a snapshot after that.
-        replication_lag_threshold: settings.keep_entries.saturating_add(settings.snapshot_entries),
         install_snapshot_timeout: 60_000,
         // The disk of a member may be restored from a backup. Its log is then shorter than what it has acknowledged,
         // and the leader has to send the rest again. `Candidates` prevents the loss of committed entries if that member

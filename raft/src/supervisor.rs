@@ -230,7 +230,7 @@ impl Supervisor {
     async fn resign_without_vote(&mut self, metrics: &Metrics) -> Result<(), Fatal<Types>> {
         let membership = &metrics.membership_config;
         let committed = &metrics.committed_membership_config;
-        let is_learner = membership.membership().learner_ids().any(|id| id == metrics.id);
+        let is_learner = membership.membership().non_write_voter_ids().any(|id| id == metrics.id);
         let is_committed = membership.log_id() == committed.log_id();
         let term = Some(metrics.current_term);
         if metrics.state != ServerState::Leader || !is_learner || !is_committed || self.resigned == term {
@@ -293,7 +293,7 @@ fn status(metrics: &Metrics) -> QuorumStatus {
         applied: metrics.last_applied.map(at),
         is_changing: membership.get_joint_config().len() > 1,
         voters: named(membership.voter_ids().collect()),
-        learners: named(membership.learner_ids().collect()),
+        learners: named(membership.non_write_voter_ids().collect()),
     }
 }
 

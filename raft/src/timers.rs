@@ -1,13 +1,13 @@
 //! The timers for heartbeats and elections.
 //!
-//! openraft has one timer for both, which wakes up every member five times in a heartbeat interval. It runs only while
-//! a member misses the leader:
+//! Keep-alives do not renew openraft's lease, so its election timer runs only while a member misses the leader:
 //!
-//! | this member | heartbeats | openraft's timer |
+//! | this member | heartbeats | openraft's election timer |
 //! |---|---|---|
 //! | leads | sent by [`Timers`], partly as [keep-alives](crate::keep_alive) | stopped |
 //! | has heard the leader | none | stopped |
 //! | misses the leader | none | runs, and starts an election after its timeout |
+//! | has a damaged log | none | stopped |
 //! | is the only member | none | stopped; `supervisor` starts the election |
 
 use std::sync::Arc;
@@ -55,13 +55,13 @@ impl Role {
 
 /// Whether `member` is the only voter, and there is no learner.
 pub(crate) fn is_only_member(membership: &Membership, member: u64) -> bool {
-    membership.voter_ids().eq([member]) && membership.learner_ids().next().is_none()
+    membership.voter_ids().eq([member]) && membership.non_write_voter_ids().next().is_none()
 }
 
 impl Timers {
     /// Runs until openraft has stopped.
     pub async fn run(self) {
-        let mut metrics = self.raft.server_metrics();
+        let (mut metrics, mut elects) = (self.raft.server_metrics(), false);
         loop {
             let role = Role::of(&metrics.borrow_watched());
             // A member that was cut off waits no longer here: the others refuse its pre-vote if they hear a leader.
@@ -70,7 +70,11 @@ impl Timers {
                 leader.timeout().saturating_sub(leader.silence())
             };
             let misses_leader = role == Role::Other && until_silent.is_zero();
-            self.raft.runtime_config().tick(misses_leader);
+            let may_elect = misses_leader && !self.incoming.store.is_repairing();
+            // Each call wakes openraft up.
+            if std::mem::replace(&mut elects, may_elect) != may_elect {
+                self.raft.runtime_config().elect(may_elect);
+            }
             if role == Role::Leader {
                 if let Some(keep_alive) =
                     KeepAlive::instead_of_heartbeat(&self.raft, &self.network, &self.settings)

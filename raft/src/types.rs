@@ -11,7 +11,7 @@ openraft::declare_raft_types!(
         D = OpaqueCommand,
         R = Bytes,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
-        AsyncRuntime = crate::runtime::Runtime,
+        AsyncRuntime = openraft_rt_tokio::TokioRuntime,
 );
 
 pub(crate) type Entry = alias::EntryOf<Types>;

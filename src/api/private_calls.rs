@@ -208,13 +208,15 @@ impl PrivateCallRow {
         cx: Context<Node>,
         field: Bytes,
         response: DescribeClusterResponse,
-    ) -> Result<DescribeClusterResponse, DescribeClusterResponse> {
+    ) -> Result<DescribeClusterResponse, Box<DescribeClusterResponse>> {
         match (self.serve)(self, cx, field).await {
             Ok(field) => Ok(response.with_unknown_tagged_field(self.tag, field)),
             Err(CallError::Unknown) => Ok(response),
-            Err(CallError::Failed(code, message)) => Err(DescribeClusterResponse::default()
-                .with_error_code(code.code())
-                .with_error_message(message.and_then(super::reply::message))),
+            Err(CallError::Failed(code, message)) => Err(Box::new(
+                DescribeClusterResponse::default()
+                    .with_error_code(code.code())
+                    .with_error_message(message.and_then(super::reply::message)),
+            )),
         }
     }
 }
@@ -230,7 +232,7 @@ pub(super) async fn serve_alone(
 ) -> Option<ApiReply<DescribeClusterResponse>> {
     let (row, field) = calls(request).find(|(row, _)| row.reply != Reply::Beside)?;
     let response = row.respond(cx.clone(), field, DescribeClusterResponse::default());
-    let response = response.map(|response| response.unwrap_or_else(|refusal| refusal));
+    let response = response.map(|response| response.unwrap_or_else(|refusal| *refusal));
     Some(match row.reply {
         Reply::Pipelined => ApiReply::of(response).await,
         Reply::Beside | Reply::Alone => ApiReply::Now(response.await),
@@ -246,7 +248,7 @@ pub(super) async fn serve_beside(
     for (row, field) in calls(request) {
         description = match row.respond(cx.clone(), field, description).await {
             Ok(extended) => extended,
-            Err(refusal) => return refusal,
+            Err(refusal) => return *refusal,
         };
     }
     description

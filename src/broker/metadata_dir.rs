@@ -50,7 +50,7 @@ fn to_lock(components: &BrokerComponents) -> Vec<PathBuf> {
     let own = lock_file(dir);
     let is_locked =
         own.is_some() && components.dirs.all().iter().any(|log_dir| lock_file(log_dir.path()) == own);
-    let dirs = [Some(dir.clone()).filter(|_| !is_locked), Some(dir.join(METADATA_DIR))];
+    let dirs = [(!is_locked).then(|| dir.clone()), Some(dir.join(METADATA_DIR))];
     dirs.into_iter().flatten().collect()
 }
 

@@ -191,7 +191,9 @@ impl Member<'_> {
             let taken = self.take((!team.job.is_zero()).then_some(MAX_SLOW_RECORDS))?;
             std::thread::sleep(team.job * taken.iter().cloned().flatten().count() as u32);
             let requests: Vec<Vec<Offsets>> = match team.acknowledgements {
-                Acknowledgements::Single => taken.into_iter().flatten().map(|at| vec![at..=at]).collect(),
+                Acknowledgements::Single => {
+                    taken.into_iter().flatten().map(|at| vec![Offsets::new(at, at)]).collect()
+                }
                 Acknowledgements::Batches if taken.is_empty() => vec![],
                 Acknowledgements::Batches => vec![taken],
             };

@@ -398,10 +398,9 @@ pub fn partition_of(key: &[u8], partitions: usize) -> usize {
 fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let mut hash = 0x9747_b28c ^ data.len() as u32;
-    let words = data.chunks_exact(4);
-    let rest = words.remainder();
+    let (words, rest) = data.as_chunks();
     for word in words {
-        let word = word.iter().rev().fold(0, |word, byte| word << 8 | u32::from(*byte)).wrapping_mul(M);
+        let word = u32::from_le_bytes(*word).wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ (word ^ word >> 24).wrapping_mul(M);
     }
     if !rest.is_empty() {

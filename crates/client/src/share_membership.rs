@@ -113,7 +113,7 @@ impl ShareMembership {
             .with_group_id(id(&self.group))
             .with_member_id(self.member.clone())
             .with_member_epoch(epoch)
-            .with_subscribed_topic_names(Some(topics).filter(|_| epoch == JOIN))
+            .with_subscribed_topic_names((epoch == JOIN).then_some(topics))
     }
 
     fn accept(&mut self, response: &ShareGroupHeartbeatResponse) {

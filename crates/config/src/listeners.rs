@@ -81,7 +81,7 @@ impl HostPort {
             None if host.contains(':') => return None,
             None => host,
         };
-        Some(HostPort { host: host.to_owned(), port: port.parse().ok()? }).filter(|_| is_host(host))
+        is_host(host).then_some(HostPort { host: host.to_owned(), port: port.parse().ok()? })
     }
 
     /// Parses an address to connect to. Like Kafka's clients, it ignores a prefix such as `PLAINTEXT://`.

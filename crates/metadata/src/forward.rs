@@ -179,7 +179,7 @@ pub(super) fn decode_answer<A: DeserializeOwned>(answer: &[u8]) -> Result<A, Err
 
 pub(super) fn encoded<T: serde::Serialize>(value: &T) -> Vec<u8> {
     // postcard fails only for types that no command has, such as maps of unknown length.
-    postcard::to_stdvec(value).unwrap_or_default()
+    postcard::to_vec(value).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -201,11 +201,11 @@ mod tests {
     fn a_response_survives_a_round_trip() {
         let answer = Bytes::from(encoded(&"five"));
         let response = encode_response(Ok((300, answer.clone())));
-        assert_eq!(response, postcard::to_stdvec(&Ok::<_, i16>((300_u64, "five"))).unwrap());
+        assert_eq!(response, postcard::to_vec(&Ok::<_, i16>((300_u64, "five"))).unwrap());
         assert_eq!(decode_response(&response), Ok((300, answer.clone())));
         assert_eq!(decode_answer::<String>(&answer), Ok("five".into()));
         let refusal = encode_response(Err(ErrorCode::BrokerIdNotRegistered));
-        assert_eq!(refusal, postcard::to_stdvec(&Err::<(), _>(102_i16)).unwrap());
+        assert_eq!(refusal, postcard::to_vec(&Err::<(), _>(102_i16)).unwrap());
         assert_eq!(decode_response(&refusal), Err(ErrorCode::BrokerIdNotRegistered));
         assert_eq!(decode_response(&Bytes::from_static(b"\x07")), Err(ErrorCode::UnknownServerError));
     }

@@ -112,8 +112,8 @@ impl PartitionComparison<'_> {
             let compacted = CompactedLogs { source: self.is_source_compacted, local: own.is_compacted };
             next = digest::compare(&source, &local?, compacted, &mut self.mismatches);
         }
-        self.undecided_from =
-            Some(end).filter(|_| next == end && own.offsets.end < own.high_watermark.min(self.promoted_at));
+        let is_undecided = next == end && own.offsets.end < own.high_watermark.min(self.promoted_at);
+        self.undecided_from = is_undecided.then_some(end);
         Ok((next < end).then_some(next))
     }
 

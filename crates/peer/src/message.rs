@@ -132,7 +132,7 @@ pub(crate) fn decode_heartbeat_response(response: &[u8]) -> Option<(HeartbeatRes
 
 pub fn encode<T: Serialize>(message: &T) -> Bytes {
     // Encoding fails only for maps of unknown length and the like, and no message has one.
-    postcard::to_stdvec(message).unwrap_or_default().into()
+    postcard::to_vec(message).unwrap_or_default().into()
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

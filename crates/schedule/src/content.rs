@@ -31,7 +31,7 @@ impl<'a> RecordContent<'a> {
 
     /// Adds a copy to a control batch of the same log.
     pub fn copy_to(&self, batch: &mut BatchBuilder, now_ms: i64) {
-        let value = postcard::to_stdvec(self).expect("a vector has room");
+        let value = postcard::to_vec(self).expect("a vector has room");
         batch.push(now_ms, Some(&COPY), Some(&value), &[]);
     }
 }

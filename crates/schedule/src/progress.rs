@@ -48,9 +48,9 @@ impl ScheduleProgress {
     /// Also lists records that no longer count.
     pub(super) fn batch_replacing(&self, replaced: &[DueRecord], now: Wall) -> Result<Prepared, BuildError> {
         let mut batch = BatchBuilder::new(Compression::NONE).control();
-        let mut value = postcard::to_stdvec(self).expect("a vector has room");
+        let mut value = postcard::to_vec(self).expect("a vector has room");
         if !replaced.is_empty() {
-            value.extend(postcard::to_stdvec(replaced).expect("a vector has room"));
+            value.extend(postcard::to_vec(replaced).expect("a vector has room"));
         }
         batch.push(now.unix_ms(), Some(&KEY), Some(&value), &[]);
         batch.finish()
@@ -122,7 +122,7 @@ mod tests {
             pending: Some(pending),
             has_copies: true,
         };
-        let value = postcard::to_stdvec(&progress).unwrap();
+        let value = postcard::to_vec(&progress).unwrap();
         let id = [&[16_u8][..], &[0; 15], &[0xa1]].concat();
         let expected = [
             &[2_u8, 18, 1, 6, 10, 8, 1, 0xd8, 4, 6, 10, 8, 1][..],

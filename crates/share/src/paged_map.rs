@@ -74,7 +74,7 @@ impl<T> PagedMap<T> {
     pub(crate) fn next_mut(&mut self, from: Offset) -> Option<(Offset, &mut T)> {
         self.pages.range_mut(place(from).0..).find_map(|(first, page)| {
             let bits = Some(page.bits_from(*first, from)).filter(|bits| *bits != 0)?;
-            let position = page.position(bits & bits.wrapping_neg());
+            let position = page.position(bits.isolate_lowest_one());
             Some((first + Offset::from(bits.trailing_zeros()), &mut page.values[position]))
         })
     }

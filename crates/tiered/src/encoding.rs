@@ -26,8 +26,8 @@ pub struct StoredFields<'a> {
 
 impl<'a> StoredFields<'a> {
     pub fn encode(version: u8, value: &impl Serialize) -> Bytes {
-        let mut bytes =
-            postcard::to_extend(value, vec![version]).unwrap_or_else(|_| unreachable!("a vector can grow"));
+        let mut bytes = vec![version];
+        postcard::to_extend(value, &mut bytes).expect("a vector can grow");
         bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
         bytes.into()
     }

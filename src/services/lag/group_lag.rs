@@ -98,7 +98,7 @@ impl LagInTopic {
 /// Keeps [`Services::group_lags`] and [`Services::group_counts`] up to date.
 pub async fn run(services: Arc<Services>) {
     let mut ends = PartitionEnds::default();
-    for pass in 0.. {
+    for pass in 0..u64::MAX {
         // While a shard is loading, the last known lag stands.
         let _ = update(&services, pass, &mut ends).await;
         sleep_until(services.broker.clock.next_tick(INTERVAL)).await;

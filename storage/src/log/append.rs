@@ -133,10 +133,7 @@ impl LogWriter {
     }
 
     /// Parses `records` and checks that all batches are valid and that none begins before the end of the previous one.
-    fn check_follows(
-        &self,
-        records: &Bytes,
-    ) -> Result<SmallVec<[AppendedBatch; USUAL_BATCHES]>, AppendError> {
+    fn check_follows(&self, records: &Bytes) -> Result<SmallVec<AppendedBatch, USUAL_BATCHES>, AppendError> {
         let mut found = SmallVec::new();
         let mut end = self.log_end_offset;
         for batch in batches(records) {

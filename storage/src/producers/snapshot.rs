@@ -98,7 +98,7 @@ impl Producers {
         let (entries, earlier) =
             rest.split_at_checked(count.saturating_mul(ENTRY_LEN)).ok_or(SnapshotError::Size)?;
         let mut producers = Self::starting_at(end);
-        for entry in entries.chunks_exact(ENTRY_LEN) {
+        for entry in entries.as_chunks::<ENTRY_LEN>().0 {
             let (id, state) = get_entry(entry).ok_or(SnapshotError::Size)?;
             let open = state.txn_first_offset.and_then(|first| producers.open.insert(first, id));
             if open.is_some() || producers.states.insert(id, state).is_some() {

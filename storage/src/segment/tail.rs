@@ -47,7 +47,7 @@ impl TailBudget {
     /// Joins `parts`, which have `len` bytes. `None` if the budget is exhausted.
     fn copy<'a>(&self, parts: impl Iterator<Item = &'a [u8]>, len: usize) -> Option<FileSlice> {
         let charge = |used| Some(used + len + COPY_OVERHEAD).filter(|used| *used <= BUDGET_BYTES);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, charge).ok()?;
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, charge).ok()?;
         let mut bytes = Vec::with_capacity(len);
         parts.for_each(|part| bytes.extend_from_slice(part));
         debug_assert_eq!(bytes.len(), len);

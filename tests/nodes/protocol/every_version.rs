@@ -73,8 +73,17 @@ fn a_newer_api_versions_request_gets_a_version_0_response_with_all_ranges() {
 }
 
 fn exercise(wire: &mut Wire, key: i16, version: i16, id: uuid::Uuid) {
-    let Ok(known) = ApiKey::try_from(key) else { return later_api(wire, key, version) };
+    let known = ApiKey::try_from(key).unwrap();
     match known {
+        ApiKey::UnregisterController => {
+            let request = UnregisterControllerRequest::default().with_controller_id(99);
+            assert_eq!(wire.call(version, &request).error_code, 136);
+        }
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+            let request = StreamsGroupTopologyDescriptionUpdateRequest::default().with_group_id(group());
+            assert_eq!(wire.call(version, &request).error_code, UNSUPPORTED_VERSION);
+        }
+        ApiKey::StreamsGroupHeartbeat | ApiKey::StreamsGroupDescribe => streams_groups(wire, key, version),
         ApiKey::Produce => produce(wire, version, id),
         ApiKey::Fetch => fetch(wire, version, id),
         ApiKey::ListOffsets => list_offsets(wire, version),
@@ -566,21 +575,6 @@ fn consumer_group(wire: &mut Wire, key: i16, version: i16) {
         let codes: Vec<i16> =
             wire.call(version, &request).groups.iter().map(|group| group.error_code).collect();
         assert_eq!(codes, [0, 69]);
-    }
-}
-
-/// An API that `kafka_protocol` lacks.
-fn later_api(wire: &mut Wire, key: i16, version: i16) {
-    match key {
-        UnregisterControllerRequest::KEY => {
-            let request = UnregisterControllerRequest::default().with_controller_id(99);
-            assert_eq!(wire.call(version, &request).error_code, 136);
-        }
-        StreamsGroupTopologyDescriptionUpdateRequest::KEY => {
-            let request = StreamsGroupTopologyDescriptionUpdateRequest::default().with_group_id(group());
-            assert_eq!(wire.call(version, &request).error_code, UNSUPPORTED_VERSION);
-        }
-        _ => streams_groups(wire, key, version),
     }
 }
 

@@ -183,7 +183,7 @@ pub(crate) fn read_line(
         return Ok(None);
     }
     // Windows ends lines with both.
-    for end in [b'\n', b'\r'] {
+    for end in *b"\n\r" {
         line.pop_if(|last| *last == end);
     }
     if line.len() > max_bytes {

@@ -182,7 +182,7 @@ impl ClockGuard {
     /// Counts a suspend of the machine, in which the monotonic clock pauses, as elapsed time.
     pub fn add_suspend(&mut self, ms: i64) {
         for offset in [&self.offsets.trusted, &self.offsets.majority, &self.offsets.at_start] {
-            _ = offset.fetch_update(Relaxed, Relaxed, |old| (old != UNKNOWN).then(|| old.saturating_add(ms)));
+            _ = offset.try_update(Relaxed, Relaxed, |old| (old != UNKNOWN).then(|| old.saturating_add(ms)));
         }
         self.jump = self.jump.map(|jump| jump.saturating_add(ms));
     }

@@ -203,8 +203,7 @@ mod tests {
 
     #[test]
     fn names_and_numbers_are_those_of_the_protocol() {
-        // The library lacks the codes of Kafka 4.4.
-        for code in -1..ErrorCode::GroupDeletionFailed.code() {
+        for code in -1..=i16::MAX {
             let Some(ours) = ErrorCode::from_code(code) else { continue };
             if !matches!(ours, ErrorCode::Unknown(_)) {
                 let theirs = kafka_protocol::ResponseError::try_from_code(code).expect("an error");

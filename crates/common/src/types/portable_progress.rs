@@ -80,7 +80,7 @@ impl PortableProgress {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("a vector can grow")
+        postcard::to_vec(self).expect("a vector can grow")
     }
 
     /// `None` if the bytes are malformed.

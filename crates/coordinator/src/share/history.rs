@@ -43,8 +43,7 @@ pub fn encode(seek_epoch: Option<LeaderEpoch>, ranges: impl Iterator<Item = Give
         (previous, previous_shift) = (first, shift);
     }
     let packed: Packed = (seek_epoch, partitions, packed);
-    let bytes =
-        if spans.is_empty() { postcard::to_stdvec(&packed) } else { postcard::to_stdvec(&(packed, spans)) };
+    let bytes = if spans.is_empty() { postcard::to_vec(&packed) } else { postcard::to_vec(&(packed, spans)) };
     bytes.expect("a vector can grow").into()
 }
 

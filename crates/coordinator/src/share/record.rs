@@ -213,8 +213,7 @@ fn encode_batches(batches: &[ShareStateBatch], out: &mut BytesMut) {
 }
 
 fn encode_leases(leases: &ShareLeases) -> Option<Bytes> {
-    (*leases != ShareLeases::default())
-        .then(|| postcard::to_stdvec(leases).expect("a vector can grow").into())
+    (*leases != ShareLeases::default()).then(|| postcard::to_vec(leases).expect("a vector can grow").into())
 }
 
 /// `None` if the bytes are malformed.

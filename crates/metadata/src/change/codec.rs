@@ -208,7 +208,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Result<[u8; N], DecodeError> {
 
 fn to_bytes<T: Serialize>(payload: &T) -> Vec<u8> {
     // Payloads are plain structs of numbers, strings and lists, for which postcard has no error.
-    postcard::to_stdvec(payload).expect("a payload of plain data is encodable")
+    postcard::to_vec(payload).expect("a payload of plain data is encodable")
 }
 
 /// `None` if `bytes` are not exactly one payload.

@@ -47,8 +47,11 @@ impl MetadataImage {
         let (Some(VERSION), Some((head, mut changes))) = (version, bytes.split_at_checked(HEAD_BYTES)) else {
             return Err(ImageSnapshotError::Version(version));
         };
-        let mut numbers =
-            head[1..].chunks_exact(8).map(|bytes| bytes.iter().fold(0, |n, b| n << 8 | u64::from(*b)));
+        let mut numbers = head[1..]
+            .as_chunks::<8>()
+            .0
+            .iter()
+            .map(|bytes| bytes.iter().fold(0, |n, b| n << 8 | u64::from(*b)));
         let mut number = || numbers.next().unwrap_or_default();
         let applied = MetadataPosition { index: number(), term: number() };
         let mut image = MetadataImage { applied, last_entry: number(), ..MetadataImage::default() };

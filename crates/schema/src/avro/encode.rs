@@ -273,7 +273,7 @@ impl<'a> Encoder<'a> {
                         rival.map(|it| [&branches[nth], it].map(|it| schema.name_of(it))).or(self.ambiguity);
                     return Ok(());
                 }
-                Err(reason) => error = error.or(Some(reason).filter(|_| branches[nth] != AvroType::Null)),
+                Err(reason) => error = error.or((branches[nth] != AvroType::Null).then_some(reason)),
             }
         }
         Err(error.unwrap_or_else(|| expected("null", json)))

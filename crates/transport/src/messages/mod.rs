@@ -1,7 +1,7 @@
 //! The messages of the Kafka protocol in their newest versions.
 //!
-//! Most are those of `kafka_protocol`. Where it lacks versions, a module here has the message, with the same names and
-//! traits. `generate.py` writes these modules from Kafka's schemas.
+//! Most are those of `kafka_protocol`. A module here replaces its message of the same name, and has the same traits.
+//! `generate.py` writes these modules from Kafka's schemas.
 
 pub mod add_raft_voter_request;
 pub mod add_raft_voter_response;

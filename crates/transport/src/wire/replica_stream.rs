@@ -48,7 +48,7 @@ const ACKNOWLEDGEMENT_LEN: usize = 4 + 8 + 8;
 const PART_LEN: usize = 4 + 8 + 8 + 8 + 4;
 
 /// The entries of a message. A follower that keeps up often has one, which takes no allocation.
-pub type PerPartition<T> = SmallVec<[T; 1]>;
+pub type PerPartition<T> = SmallVec<T, 1>;
 
 /// A request of the follower.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! WriteTxnMarkers, by which coordinators and `kafka-transactions.sh` end transactions on partition leaders.
 //!
-//! `kafka_protocol` has only version 1. Version 2 adds the transaction version of each marker (KIP-1228). The response
-//! is the same in both.
+//! Version 2 adds the transaction version of each marker (KIP-1228). The response is the same as in version 1.
 
 use super::header::{find_tagged_field, read_varint, skip_tagged_fields, take};
 use super::text::replace_malformed;
@@ -14,7 +13,7 @@ use kafka_protocol::protocol::Decodable;
 pub const KEY: i16 = ApiKey::WriteTxnMarkers as i16;
 /// The versions served. Brokers use the last one.
 pub const VERSIONS: (i16, i16) = (1, 2);
-/// The version of the response in `kafka_protocol`.
+/// The version in which every response is encoded.
 pub const RESPONSE_VERSION: i16 = 1;
 /// The largest request, in bytes. Each partition takes a hundred times its four bytes while its marker is written.
 const MAX_BYTES: usize = 1 << 20;

@@ -125,8 +125,9 @@ fn escape_sequence(text: &[u8]) -> Option<(char, usize)> {
     if let Some(at) = br#""\/bfnrt"#.iter().position(|letter| Some(letter) == text.get(1)) {
         return Some((b"\"\\/\x08\x0c\n\r\t"[at].into(), 2));
     }
-    let unit = |text: &[u8]| u16::from_str_radix(str::from_utf8(text.strip_prefix(b"\\u")?).ok()?, 16).ok();
-    let character = char::decode_utf16(text.chunks_exact(6).map_while(unit)).next()?.ok()?;
+    let unit =
+        |text: &[u8; 6]| u16::from_str_radix(str::from_utf8(text.strip_prefix(b"\\u")?).ok()?, 16).ok();
+    let character = char::decode_utf16(text.as_chunks().0.iter().map_while(unit)).next()?.ok()?;
     Some((character, 6 * character.len_utf16()))
 }
 

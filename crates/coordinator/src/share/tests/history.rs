@@ -140,5 +140,5 @@ fn the_bytes_of_leases_are_final() {
     let hold = Some(LeaseHold { holder: 7, end: 20, delivery_count: 3 });
     let mut leases = ShareLeases { is_incomplete: true, ..ShareLeases::default() };
     leases.records.insert(4, 9, StoredLease { first_delivery: Some(10), hold });
-    assert_eq!(postcard::to_stdvec(&leases).unwrap(), [1, 1, 8, 18, 1, 20, 1, 7, 40, 6]);
+    assert_eq!(postcard::to_vec(&leases).unwrap(), [1, 1, 8, 18, 1, 20, 1, 7, 40, 6]);
 }

@@ -25,7 +25,7 @@ fn action(random: &mut Random, known: ProducerIdAndEpoch) -> TransactionAction {
     match random.below(6) {
         0 => TransactionAction::Init {
             timeout_ms: TIMEOUT_MS,
-            known: Some(older).filter(|_| committed),
+            known: committed.then_some(older),
             fresh_id: FRESH + random.below(1000) as i64,
         },
         1..=3 => {

@@ -24,7 +24,7 @@ fn partition(world: &World) -> &PartitionImage {
 /// Returns the leader afterwards.
 fn report(world: &mut World, broker: i32, last_epoch: i32, offset: i64) -> Option<i32> {
     let broker = BrokerId(broker);
-    let end = LogEnd { last_epoch: Some(LeaderEpoch(last_epoch)).filter(|_| last_epoch >= 0), offset };
+    let end = LogEnd { last_epoch: (last_epoch >= 0).then_some(LeaderEpoch(last_epoch)), offset };
     let log = ReportedLog {
         topic: world.topic("t").id,
         partition: 0,

@@ -78,7 +78,7 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
         }
         "elect-leaders" => {
             let partitions = items.iter().map(|item| topic_partition(item.0[0])).collect();
-            let partitions = Some(partitions).filter(|_| !words.has("all"));
+            let partitions = (!words.has("all")).then_some(partitions);
             world.submit(ElectLeaders { unclean: words.has("unclean"), partitions }, |answers| {
                 output::elected(answers)
             })

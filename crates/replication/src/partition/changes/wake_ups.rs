@@ -12,7 +12,7 @@ const COMPARED: usize = 16;
 /// The readers and waiters that a change concerns. They are woken when this is dropped. The committer and the
 /// streams of two followers take no allocation.
 #[derive(Debug, Default)]
-pub struct WakeUps(SmallVec<[WakeUp; 3]>);
+pub struct WakeUps(SmallVec<WakeUp, 3>);
 
 #[derive(Debug)]
 pub(super) enum WakeUp {

@@ -31,9 +31,9 @@ pub enum Acks {
 }
 
 /// One batch from each request of a group. A single batch needs no allocation.
-pub type ProducerBatches = SmallVec<[Bytes; 1]>;
+pub type ProducerBatches = SmallVec<Bytes, 1>;
 /// A result for each batch.
-pub type AppendResults = SmallVec<[Result<AppendOutcome, AppendRejected>; 1]>;
+pub type AppendResults = SmallVec<Result<AppendOutcome, AppendRejected>, 1>;
 
 /// A producer's batches for this partition, from one Produce request or from a group of them.
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ struct AppendTerms {
 }
 
 /// For each batch of a write, its offsets and the leader epoch.
-type Written = SmallVec<[Result<(LogAppended, LeaderEpoch), AppendRejected>; 1]>;
+type Written = SmallVec<Result<(LogAppended, LeaderEpoch), AppendRejected>, 1>;
 
 /// The result of an append.
 pub struct AppendOutcome {
@@ -156,7 +156,7 @@ impl Replica {
             AppendTerms { acks, origin: AppendOrigin::Client, guard: *guard, required_epoch: None, request };
         let mut admissions = self.admit_all(append, &settings, now).into_iter();
         let mut results = AppendResults::with_capacity(batches.len());
-        let mut run = SmallVec::<[Prepared; 1]>::with_capacity(batches.len());
+        let mut run = SmallVec::<Prepared, 1>::with_capacity(batches.len());
         while results.len() < batches.len() {
             let first = results.len();
             let decided = admissions.find_map(|admission| match admission {
@@ -243,7 +243,7 @@ impl Replica {
         append: &ProducerAppend,
         settings: &ReplicaSettings,
         now: Now,
-    ) -> SmallVec<[Admission; 1]> {
+    ) -> SmallVec<Admission, 1> {
         let mut admissions = SmallVec::with_capacity(append.batches.len());
         for batch in &append.batches {
             match self.admit(batch, append.acks, settings, now) {
@@ -323,8 +323,8 @@ impl Replica {
         settings: &ReplicaSettings,
     ) -> AppendOutcome {
         // From the log: a duplicate has the time of the first attempt.
-        let log_append_time = Some(Wall::from_unix_ms(appended.max_timestamp))
-            .filter(|_| settings.rules.timestamp_type == TimestampType::LogAppendTime);
+        let log_append_time = (settings.rules.timestamp_type == TimestampType::LogAppendTime)
+            .then(|| Wall::from_unix_ms(appended.max_timestamp));
         let offsets = appended.base_offset..appended.last_offset + 1;
         AppendOutcome { log_append_time, ..self.outcome_of(offsets, epoch, acks, appended.log_start_offset) }
     }
@@ -374,7 +374,9 @@ impl Replica {
         let mut written = Written::with_capacity(batches.len());
         let epoch = match self.check_write(&mut inner, batches, terms, now) {
             Ok(epoch) => epoch,
-            Err(rejected) => return (Written::from_elem(Err(rejected), batches.len()), inner.unlock()),
+            Err(rejected) => {
+                return (std::iter::repeat_n(Err(rejected), batches.len()).collect(), inner.unlock());
+            }
         };
         while written.len() < batches.len() {
             match &mut batches[written.len()..] {

@@ -101,7 +101,7 @@ impl World {
 
     /// A member with one connection after another.
     async fn consume(self: Arc<Self>, member: u64, mut random: Random) {
-        for connection in 0.. {
+        for connection in 0..u64::MAX {
             let sessions = ConnectionSessions::default();
             let id = SessionMember { group: GROUP, member: &member.to_string() };
             let session = self.leader.open_session(id, connection, &sessions).unwrap();

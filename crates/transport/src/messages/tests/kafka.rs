@@ -35,7 +35,7 @@ fn is_encoded_as_by_kafka<M: Message + Encodable + Decodable + PartialEq + Debug
     (M::VERSIONS.min..=M::VERSIONS.max).for_each(|version| check(name, version, &of(version)));
 }
 
-/// Checks the version that `kafka_protocol` lacks. `wire/tests/round_trip.rs` compares the others with its codec.
+/// Checks the newest version. `wire/tests/round_trip.rs` compares all with the codec of `kafka_protocol`.
 fn newest_is_encoded_as_by_kafka<M: Message + Encodable + Decodable + PartialEq + Debug>(
     name: &str,
     message: &M,

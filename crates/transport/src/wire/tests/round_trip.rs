@@ -70,7 +70,7 @@ fn decoding_inverts_encoding() {
     every_request!(walk);
 }
 
-/// Compares the codec of this crate with that of `kafka_protocol`, in the versions that both have.
+/// Compares the codec of this crate with that of `kafka_protocol`.
 fn agree<Own: Encodable + Decodable, Library: Message + Encodable + Decodable>() {
     for version in Library::VERSIONS.min..=Library::VERSIONS.max {
         let mut random = RandomBuf::new(version as u64 + 5);
@@ -83,7 +83,7 @@ fn agree<Own: Encodable + Decodable, Library: Message + Encodable + Decodable>()
 }
 
 #[test]
-fn earlier_versions_are_encoded_as_by_kafka_protocol() {
+fn messages_are_encoded_as_by_kafka_protocol() {
     use kafka_protocol::messages as library;
     macro_rules! agree {
         ($($message:ident),* $(,)?) => { $(agree::<$message, library::$message>();)* };
@@ -116,8 +116,6 @@ fn the_list_of_requests_is_complete() {
     }
     every_request!(list);
     let mut known: Vec<i16> = ApiKey::iter().map(|key| key as i16).collect();
-    known.extend([StreamsGroupHeartbeatRequest::KEY, StreamsGroupDescribeRequest::KEY]);
-    known.extend([StreamsGroupTopologyDescriptionUpdateRequest::KEY, UnregisterControllerRequest::KEY]);
     known.sort();
     assert_eq!(listed, known, "sorted by key");
 }
