@@ -5,7 +5,7 @@
 //! | cause | noticed by | delay | ignores the lease |
 //! |---|---|---|---|
 //! | this member is the only voter | `supervisor` | none | no other member votes |
-//! | this member has the newest log after a start | [`elect_after_start`] | until all voters have responded | no |
+//! | this member has the newest log after a start | [`elect_after_start`] | until all voters have responded, and a majority misses a leader | yes |
 //! | a split vote | the response of the other candidate | half a heartbeat | yes |
 //! | the leader's process has ended | the failure detector in `peer`, by a closed connection | staggered by the voters' ids | yes |
 //! | a majority of the voters does not hear the leader, or cannot reach it | `replace_silent_leaders` in `peer` | staggered likewise | yes |
@@ -82,8 +82,7 @@ impl ForcedElections {
     }
 }
 
-/// If all voters start together, nobody has a lease, and the voter with the newest log can lead at once. The others
-/// would refuse a pre-vote if there was a leader.
+/// If all voters start together, the one with the newest log need not wait for the leases with which they start.
 pub(crate) async fn elect_after_start(
     raft: Raft,
     network: PeerNetwork,
@@ -91,15 +90,18 @@ pub(crate) async fn elect_after_start(
     settings: QuorumSettings,
 ) {
     let candidates = network.candidates.clone();
-    network.query_voters(settings.node_id, voters, settings.heartbeat).await;
-    loop {
-        // The response has the end of this member's own log.
-        let own = raft.pre_vote(probe(settings.node_id)).await;
-        if !own.is_ok_and(|own| candidates.is_first(settings.node_id, own.last_log_id)) {
-            return;
+    let others = voters.voter_ids().filter(|id| *id != settings.node_id);
+    let others = Vec::from_iter(others.filter_map(|id| Some((id, voters.get_node(&id)?.addr.clone()))));
+    network.clone().query_voters(settings.node_id, voters, settings.heartbeat).await;
+    // The response has this member's own vote, and the end of its log.
+    while let Ok(own) = raft.pre_vote(probe(settings.node_id)).await
+        && candidates.is_first(settings.node_id, own.last_log_id)
+    {
+        let needed = others.len().div_ceil(2);
+        let (is_leaderless, _) = network.clone().miss_leader(settings.node_id, others.clone(), needed).await;
+        if is_leaderless {
+            network.forced_elections.replace_leader(&raft, own.vote.leader_id.term).await;
         }
-        // Fails if openraft has stopped, which ends the loop.
-        let _gone = raft.trigger().elect(true).await;
-        sleep(settings.heartbeat / 2).await;
+        sleep(if is_leaderless { settings.election_min } else { settings.heartbeat / 2 }).await;
     }
 }

@@ -39,7 +39,7 @@ const CHUNK_SIZE: usize = 1 << 20;
 /// Timeout for log entries, and the time added for each MiB. After a timeout they are sent again from the beginning,
 /// and nothing behind them is committed meanwhile.
 const ENTRIES_TIMEOUT: Duration = Duration::from_secs(2);
-const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
+pub(crate) const TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 /// Timeout of a snapshot chunk. The last one includes installing the snapshot.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -21,7 +21,7 @@ use crate::eraser::SecretEraser;
 use crate::gaps::PeerGaps;
 use crate::heartbeats::LeaderHeartbeats;
 use crate::machine::{LogPosition, StateMachine};
-use crate::network::{Addresses, PeerNetwork};
+use crate::network::{Addresses, PeerNetwork, TIMEOUT_PER_MIB};
 use crate::receiver::{Incoming, handle, leads};
 use crate::resumption::{self, LeaderLog};
 use crate::round_trips::RoundTrips;
@@ -39,8 +39,7 @@ use crate::voters::CaughtUp;
 /// A leader without responses from a majority for this time may have a successor. Round trips come on top.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A leader without responses from a majority for this time counts as cut off. It is longer than a stall of the
-/// members' disks, because they respond after their writes.
+/// A leader counts as cut off if a majority has not responded for this time, or has not stored its last entry.
 const MAJORITY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Longest wait for another voter to take over the leadership. Four messages between the two come on top.
@@ -284,15 +283,17 @@ impl Quorum {
         if command.len() > MAX_COMMAND {
             return Err(ProposeError::TooLarge(command.len()));
         }
+        let transfer_time = TIMEOUT_PER_MIB * (command.len() >> 20) as u32;
         tokio::select! {
             biased;
             written = self.while_leading(self.write(OpaqueCommand(command))) => written,
             () = self.majority_lost() => Err(ProposeError::Unknown),
+            () = self.majority_stalled(transfer_time) => Err(ProposeError::Unknown),
         }
     }
 
-    /// Without responses from a majority during its lease, a leader cannot write. Slow disks can cause that, so this
-    /// waits for a response.
+    /// Without responses from a majority during its lease, a leader cannot write. A short stall can cause that, so
+    /// this waits for a response.
     async fn write(&self, command: OpaqueCommand) -> Result<Committed, ProposeError> {
         loop {
             match self.raft.client_write(command.clone()).await {
@@ -352,6 +353,17 @@ impl Quorum {
         loop {
             sleep(CONFIRM_TIMEOUT).await;
             if self.confirmed_term(MAJORITY_TIMEOUT).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Returns once the disks of a majority seem to hang. Their members still respond to heartbeats.
+    async fn majority_stalled(&self, transfer_time: Duration) {
+        sleep(MAJORITY_TIMEOUT + transfer_time).await;
+        loop {
+            sleep(CONFIRM_TIMEOUT).await;
+            if self.lacks_copies() {
                 return;
             }
         }

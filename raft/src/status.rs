@@ -15,7 +15,7 @@ pub struct QuorumStatus {
     pub leader_ready: bool,
     /// The last applied entry, which may be one of openraft's own.
     pub applied: Option<LogPosition>,
-    /// A change of the voters is in progress. `voters` has the old and the new ones, and both sets need a majority.
+    /// The membership is joint: `voters` has the old and the new ones, and both sets need a majority.
     pub is_changing: bool,
     /// Member id and address.
     pub voters: BTreeMap<u64, String>,

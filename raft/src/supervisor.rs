@@ -201,8 +201,8 @@ impl Supervisor {
         if all_have { Ok(()) } else { self.raft.trigger().heartbeat().await }
     }
 
-    /// A change of the voters has two steps. If the leader fails between them, both sets of voters need a majority
-    /// until the next leader completes the change.
+    /// The log can end with a joint membership, the first of two steps of a change. Both sets of voters then need a
+    /// majority until a leader completes the change. This release changes the voters in one step.
     fn complete_change(&mut self, metrics: &Metrics) {
         let term = Some(metrics.current_term);
         if self.completed == term || !is_incomplete(metrics) {

@@ -23,7 +23,7 @@ use crate::receiver::Incoming;
 use crate::settings::QuorumSettings;
 use crate::types::{Membership, Types};
 
-/// Unlike the other metrics, these do not change with each heartbeat.
+/// These change less often than the other metrics.
 type Metrics = openraft::metrics::RaftServerMetrics<Types>;
 
 pub(crate) struct Timers {

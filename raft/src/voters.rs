@@ -44,7 +44,7 @@ pub struct MemberProgress {
     pub caught_up: Option<Duration>,
 }
 
-/// The reason why a change of the voters failed. After [`VotersError::Interrupted`] the next leader completes it.
+/// The reason why a change of the voters failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum VotersError {
     #[error("it is not a member of the quorum")]
@@ -63,8 +63,8 @@ pub enum VotersError {
     NoMajority,
     #[error("another membership change is in progress")]
     Busy,
-    /// The first step is committed, so the change will be completed.
-    #[error("leadership was lost during the change; the next leader will complete it")]
+    /// The voters of the next leader show whether the change was made.
+    #[error("leadership was lost during the change, which may have been made")]
     Interrupted,
     #[error(transparent)]
     Refused(#[from] ProposeError),
@@ -205,10 +205,7 @@ impl Quorum {
     /// On the leader: makes a learner a voter, once it has all entries that the leader has now. It has `limit` for
     /// that.
     ///
-    /// A change of the voters has two steps, so that no two majorities exist without a common voter. Between the steps,
-    /// both the old and the new voters need a majority, for entries and for elections. If the next leader has the first
-    /// step, it completes the change. If it does not, the new voters could not have committed anything without the old
-    /// ones.
+    /// A change adds or removes one voter, so every old majority has a voter in common with every new one.
     ///
     /// This is safe as long as only one change is in progress and each starts from the newest membership, which
     /// openraft ensures, and as long as a member id stands for one log: a voter that forgot its log could vote twice in
@@ -259,41 +256,38 @@ impl Quorum {
         membership.get_node(&id).cloned().ok_or(VotersError::NotAMember)
     }
 
-    /// Runs in a task of its own, because the caller may give up between the two steps. Only one change at a time, so
-    /// that [`outcome`] can attribute the committed membership to it.
+    /// Only one change at a time, even if its caller gives up, so that a new membership can be attributed to it.
     async fn change_voters(&self, change: Change, keep_as_learner: bool) -> Result<(), VotersError> {
         let lock = self.change.clone().try_lock_owned().map_err(|_| VotersError::Busy)?;
         let raft = self.raft.clone();
-        let before = self.raft.metrics().borrow_watched().clone();
+        let membership = || *self.raft.metrics().borrow_watched().membership_config.log_id();
+        let before = membership();
         let changing = tokio::spawn(async move {
             let changed = raft.change_membership(change, keep_as_learner).await;
             drop(lock);
             changed
         });
-        let changed = self.while_leading(async { changing.await.map_err(|_| ProposeError::Stopped) });
-        let error = match changed.await? {
-            Ok(_) => return Ok(()),
-            Err(error) => change_error(error),
+        let changed = self.while_leading(async { changing.await.map_err(|_| ProposeError::Stopped) }).await;
+        let error = match changed {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(error)) => change_error(error),
+            Err(error) => error.into(),
         };
-        Err(outcome(error, &before, &self.raft.metrics().borrow_watched()))
-    }
-}
-
-/// If the leadership is lost, openraft returns the same error for both steps. The committed membership shows whether
-/// the first one was done.
-fn outcome(error: VotersError, before: &Metrics, now: &Metrics) -> VotersError {
-    let old = &before.membership_config;
-    let committed = &now.committed_membership_config;
-    let is_joint = committed.membership().get_joint_config().len() > 1;
-    let is_mine = committed.log_id().is_some_and(|id| id.leader_id.term == before.current_term);
-    match error {
-        _ if committed.log_id() > old.log_id() && is_joint && is_mine => VotersError::Interrupted,
-        VotersError::Refused(ProposeError::NotLeader { .. })
-            if now.membership_config.log_id() != old.log_id() =>
-        {
-            ProposeError::Unknown.into()
+        match error {
+            VotersError::Refused(ProposeError::Unknown) => Err(VotersError::Interrupted),
+            VotersError::Refused(ProposeError::NotLeader { .. }) if membership() != before => {
+                Err(VotersError::Interrupted)
+            }
+            error => Err(error),
         }
-        error => error,
+    }
+
+    /// Whether the other voters that have the leader's last entry are too few to commit it.
+    pub(crate) fn lacks_copies(&self) -> bool {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let voters = voters(&metrics);
+        let has_all = |id: &&u64| **id == metrics.id || last(&metrics, **id) >= metrics.last_log_index;
+        voters.iter().filter(has_all).count() <= voters.len() / 2
     }
 }
 

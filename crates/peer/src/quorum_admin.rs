@@ -39,7 +39,7 @@ const MAX_ADD_VOTER_TIMEOUT: Duration = Duration::from_secs(600);
 const ALIVE_WITHIN: Duration = Duration::from_secs(3);
 /// Between two attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// The leader lost its leadership during the change. The next leader completes it.
+/// The leader lost its leadership during the change, which may have been made.
 const INTERRUPTED: ErrorCode = ErrorCode::FencedLeaderEpoch;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -382,9 +382,8 @@ impl QuorumAdmin {
     }
 }
 
-/// Repeats a request until the result of the change is known. A change that was interrupted by an election is completed
-/// by the next leader, which then refuses the repeated request. In that case the voters show whether the change was
-/// made.
+/// Repeats a request until the result of the change is known. If an election has interrupted a change that was made,
+/// the next leader refuses the repeated request. In that case the voters show the result.
 async fn repeat_until_known<A: Future<Output = Result<(), QuorumError>>>(
     request: &AdminRequest,
     ask: impl Fn() -> A,

@@ -83,6 +83,47 @@ async fn a_leader_waits_for_a_majority_with_slow_disks() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_leader_gives_up_a_command_while_the_disks_of_a_majority_hang() {
+    let hangs = Arc::new(AtomicBool::new(false));
+    let mut trio = Trio::start(1, 0, broker_settings(DiskExecutor::Inline)).await;
+    let leader = trio.leader(0).await;
+    let is_hanging = hangs.clone();
+    trio.settings.executor = DiskExecutor::Paced(DiskPace::new(move || {
+        let delay = if is_hanging.load(Ordering::Relaxed) { 3600 } else { 0 };
+        Box::pin(tokio::time::sleep(Duration::from_secs(delay)))
+    }));
+    for follower in (1..=3).filter(|id| *id != leader) {
+        trio.crash(follower).await;
+        trio.boot(follower).await;
+        let command = format!("with {follower}");
+        propose(&trio.up[&leader].0, &command).await;
+        trio.wait_for_agreement(command.as_bytes()).await;
+    }
+    hangs.store(true, Ordering::Relaxed);
+    let began = Instant::now();
+    assert_eq!(trio.up[&leader].0.propose(Bytes::from_static(b"stuck")).await, Err(ProposeError::Unknown));
+    assert_eq!(began.elapsed().as_secs(), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn voters_that_start_together_do_not_wait_for_their_leases() {
+    let settings =
+        QuorumSettings { election_max: Duration::from_secs(2), ..broker_settings(DiskExecutor::Inline) };
+    let mut trio = Trio::start(1, 0, settings).await;
+    propose(&trio.up[&trio.leader(0).await].0, "before").await;
+    trio.wait_for_agreement(b"before").await;
+    for id in 1..=3 {
+        trio.crash(id).await;
+    }
+    let began = Instant::now();
+    for id in 1..=3 {
+        trio.boot(id).await;
+    }
+    trio.leader(0).await;
+    assert!(began.elapsed() <= Duration::from_millis(500), "{:?}", began.elapsed());
+}
+
 /// For example the command that fences a broker with very many partitions.
 #[tokio::test(start_paused = true)]
 async fn a_large_command_is_committed_over_a_slow_link() {

@@ -1,13 +1,11 @@
 //! Changes of the voters while the quorum works, on paused time.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::common::{propose, settings, start_leader, wait_for};
-use crate::net::{Trio, broker_settings};
-use raft::{DiskExecutor, DiskPace, ProposeError, Quorum, QuorumSettings, VotersError};
+use crate::net::Trio;
+use raft::{DiskExecutor, ProposeError, Quorum, QuorumSettings, VotersError};
 use storage::disk::fault::FaultDisk;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -249,7 +247,7 @@ async fn an_interrupted_change_is_reported() {
         wait_for(&next, |status| status.leader_ready && !status.is_changing).await;
         let is_voter = next.status().borrow().voters.contains_key(&4);
         match &changed {
-            Ok(()) | Err(VotersError::Interrupted) => assert!(is_voter, "{changed:?} at {moment} ms"),
+            Ok(()) => assert!(is_voter, "{changed:?} at {moment} ms"),
             Err(VotersError::Refused(ProposeError::NotLeader { .. })) => {
                 assert!(!is_voter, "{changed:?} at {moment} ms");
             }
@@ -260,10 +258,7 @@ async fn an_interrupted_change_is_reported() {
             trio.crash(id).await;
         }
     }
-    assert!(
-        results.contains(&Err(VotersError::Interrupted)),
-        "no moment was between the two steps: {results:?}"
-    );
+    assert!(results.contains(&Err(VotersError::Interrupted)), "no moment was during the change: {results:?}");
 }
 
 /// At whatever moment the leader fails, the next one leaves no incomplete change.
@@ -286,38 +281,6 @@ async fn a_change_of_the_voters_is_completed_or_never_started() {
         }
     }
     assert_eq!(finished, BTreeSet::from([3, 4]));
-}
-
-/// Without responses from a majority during its lease, a leader cannot write for a moment.
-#[tokio::test(start_paused = true)]
-async fn a_change_of_the_voters_is_completed_despite_slow_disks() {
-    for moment in 10..20 {
-        let is_slow = Arc::new(AtomicBool::new(false));
-        let slow = is_slow.clone();
-        let pace = DiskPace::new(move || {
-            let delay =
-                if slow.load(Ordering::Relaxed) { Duration::from_millis(900) } else { Duration::ZERO };
-            Box::pin(tokio::time::sleep(delay))
-        });
-        let (mut trio, leader) = with_learner_and(broker_settings(DiskExecutor::Paced(pace))).await;
-        let changing = quorum(&trio, leader);
-        let change = tokio::spawn(async move { changing.add_voter(4, TIMEOUT).await });
-        tokio::time::sleep(Duration::from_millis(moment)).await;
-        trio.crash(leader).await;
-        drop(change);
-        let elected =
-            trio.up.values().map(|(quorum, _)| Box::pin(wait_for(quorum, raft::QuorumStatus::is_leader)));
-        let (next, ..) = futures_util::future::select_all(elected).await;
-        is_slow.store(true, Ordering::Relaxed);
-        let next = quorum(&trio, next.node_id);
-        wait_for(&next, |status| status.leader_ready).await;
-        is_slow.store(false, Ordering::Relaxed);
-        let finished = tokio::time::timeout(TIMEOUT, wait_for(&next, |status| !status.is_changing)).await;
-        assert!(finished.is_ok(), "incomplete at {moment} ms: {:?}", next.status().borrow());
-        for id in 1..=4 {
-            trio.crash(id).await;
-        }
-    }
 }
 
 /// The member that loses its vote may be the leader that completes the change.
@@ -346,6 +309,6 @@ async fn a_leader_without_a_vote_resigns() {
     }
     assert!(
         last.iter().any(|(is_voter, term)| !is_voter && *term > 2),
-        "no moment was between the two steps: {last:?}"
+        "no moment was during the change: {last:?}"
     );
 }
