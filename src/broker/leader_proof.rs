@@ -15,6 +15,7 @@ use common::types::Mono;
 use host::metadata_wait::catch_up;
 use peer::{DesiredState, HeartbeatSender};
 use raft::LeaderHeartbeats;
+use replication::partition::state::LagLimits;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,7 +62,7 @@ impl ProofWatch {
             tick_until_pause(&node, &ticks, span, renew).await;
             let overdue = async {
                 sleep(MAX_DOUBT).await;
-                certainty.mark_overdue();
+                certainty.rely_on_followers(LagLimits::of(&node.config).unserved);
                 std::future::pending().await
             };
             tokio::select! {

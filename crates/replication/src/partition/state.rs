@@ -24,7 +24,6 @@ mod purge;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use contact::CandidateContact;
 pub use contact::StreamContact;
 pub use follower::FollowerFetch;
 pub(crate) use follower::LastFetch;

@@ -2,7 +2,8 @@
 
 use common::types::Mono;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 
@@ -10,13 +11,18 @@ use tokio::sync::futures::OwnedNotified;
 #[derive(Debug)]
 pub struct LeaderCertainty {
     until_ms: AtomicU64,
-    is_overdue: AtomicBool,
+    /// Zero unless the proof is overdue.
+    follower_proof_ms: AtomicU64,
     renewed: Arc<Notify>,
 }
 
 impl Default for LeaderCertainty {
     fn default() -> LeaderCertainty {
-        LeaderCertainty { until_ms: Mono::MAX.ms().into(), is_overdue: false.into(), renewed: Arc::default() }
+        LeaderCertainty {
+            until_ms: Mono::MAX.ms().into(),
+            follower_proof_ms: 0.into(),
+            renewed: Arc::default(),
+        }
     }
 }
 
@@ -24,17 +30,18 @@ impl LeaderCertainty {
     /// Also releases the acknowledgements that wait.
     pub fn renew(&self, until: Mono) {
         self.until_ms.store(until.ms(), Ordering::SeqCst);
-        self.is_overdue.store(false, Ordering::SeqCst);
+        self.follower_proof_ms.store(0, Ordering::SeqCst);
         self.renewed.notify_waiters();
     }
 
-    /// The doubt has lasted for too long to let further producers wait for its end.
-    pub fn mark_overdue(&self) {
-        self.is_overdue.store(true, Ordering::SeqCst);
+    /// The controller's proof is overdue. Until it returns, the fetch of a follower is proof for `time`.
+    pub fn rely_on_followers(&self, time: Duration) {
+        self.follower_proof_ms.store(time.as_millis() as u64, Ordering::SeqCst);
     }
 
-    pub(in crate::partition) fn is_overdue(&self) -> bool {
-        self.is_overdue.load(Ordering::SeqCst)
+    /// Zero before that: early in a doubt, a fetch may have waited in its socket since before an election.
+    pub(in crate::partition) fn follower_proof(&self) -> Duration {
+        Duration::from_millis(self.follower_proof_ms.load(Ordering::SeqCst))
     }
 
     /// `None` without a doubt, or else a future for its end.

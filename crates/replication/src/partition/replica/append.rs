@@ -5,7 +5,6 @@ use super::{
     Inner, ProduceRequestId, RefusedBatches, Replica, ReplicaSettings, UnsentAppends, VerificationGuard,
 };
 use crate::partition::changes::{AwaitedOffset, LeaderCertainty, OffsetWait, PublishedOffsets, WakeUps};
-use crate::partition::state::CandidateContact;
 use bytes::Bytes;
 use common::metrics::TopicCount;
 use common::seam::Clock;
@@ -182,19 +181,12 @@ impl Replica {
         results
     }
 
-    /// For `acks=1`: makes the acknowledgements wait for the commit if this broker may have been replaced as the leader.
+    /// For `acks=1`: makes the acknowledgements wait for the commit if this leader may have been replaced.
     pub fn hold_in_doubt(&self, results: &mut AppendResults, now: Mono) {
         let certainty = &self.guards().certainty;
         for outcome in results.iter_mut().flatten() {
             let Some(confirmation) = certainty.doubt(now) else { return };
-            let contact = self.inner.lock().state.candidate_contact(now);
-            // Early in a doubt, a fetch may have waited in its socket since before this broker was replaced.
-            let has_proof = match contact {
-                CandidateContact::NoCandidate => true,
-                CandidateContact::Recent => certainty.is_overdue(),
-                CandidateContact::Lost => false,
-            };
-            if !has_proof {
+            if !self.inner.lock().state.is_followed(certainty.follower_proof(), now) {
                 outcome.pending = Some(self.published.clone().wait_for_commit_or(confirmation, outcome.end));
             }
         }
@@ -205,7 +197,8 @@ impl Replica {
         if inner.state.serves_no_follower() {
             return true;
         }
-        self.guards().certainty.is_overdue() && inner.state.candidate_contact(now) == CandidateContact::Lost
+        let max_age = self.guards().certainty.follower_proof();
+        !max_age.is_zero() && !inner.state.is_followed(max_age, now)
     }
 
     /// Appends the records of a batch that are new to this FIFO queue, whose ids must be loaded. The outcome is pending

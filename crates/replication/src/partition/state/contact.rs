@@ -11,18 +11,6 @@ use std::task::Context;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Idle followers respond every `replica.fetch.wait.max.ms`, by default four times as often.
-const MAX_CONTACT_AGE: Duration = Duration::from_secs(2);
-
-/// The contact of a leader with the other replicas that may be elected next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CandidateContact {
-    NoCandidate,
-    /// All of them still follow.
-    Recent,
-    Lost,
-}
-
 /// The acknowledgements of a replication stream, shared by its partitions.
 ///
 /// Their arrival proves nothing, because any number may have been under way. But a follower checks its roles between a
@@ -79,12 +67,9 @@ impl State {
         self.candidates().map(|follower| follower.map_or(Mono::MIN, FollowerState::last_fetch_at)).min()
     }
 
-    pub(crate) fn candidate_contact(&self, now: Mono) -> CandidateContact {
-        match self.oldest_candidate_fetch() {
-            None => CandidateContact::NoCandidate,
-            Some(at) if at > Mono::MIN && now.since(at) < MAX_CONTACT_AGE => CandidateContact::Recent,
-            Some(_) => CandidateContact::Lost,
-        }
+    /// Whether all other replicas that may be elected next have followed this leader within `max_age`.
+    pub(crate) fn is_followed(&self, max_age: Duration, now: Mono) -> bool {
+        self.oldest_candidate_fetch().is_none_or(|at| at > Mono::MIN && now.since(at) < max_age)
     }
 
     /// The streams of the other replicas that may be elected next. `None` unless each has one.

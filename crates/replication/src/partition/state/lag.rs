@@ -40,8 +40,8 @@ pub struct LagLimits {
     slower: Duration,
     /// The lower bound of `silence` and `lag` for followers that `min.insync.replicas` needs.
     needed: Duration,
-    /// See [`MAX_UNSERVED`].
-    unserved: Duration,
+    /// [`MAX_UNSERVED`], or more if idle followers are heard less often.
+    pub unserved: Duration,
 }
 
 impl LagLimits {
@@ -117,10 +117,9 @@ impl State {
             return StateUpdate::default();
         }
         let lagging = self.check_followers(now, limits);
-        let is_served =
-            |follower: &FollowerState| follower.silence(self.extent.log_end, now) < limits.unserved;
-        let serves_any = self.in_sync_followers().any(is_served);
-        self.unserved_at = (!serves_any).then_some(now);
+        let silences = self.in_sync_followers().map(|follower| follower.silence(self.extent.log_end, now));
+        let is_unserved = silences.min().is_some_and(|silence| silence >= limits.unserved);
+        self.unserved_at = is_unserved.then_some(now);
         self.history.record(self.extent.log_end, self.high_watermark, now, limits.lag);
         let isr_change = self.shrink(lagging, now, limits);
         StateUpdate { high_watermark: self.advance_high_watermark(), isr_change }

@@ -62,10 +62,9 @@ fn a_leader_knows_when_all_candidates_have_fetched() {
     assert!(state.set_follower_idle(BrokerId(2), &last_fetch));
     last_fetch.note(time(30));
     assert_eq!(state.oldest_candidate_fetch(), Some(time(20)), "an idle follower omits the partition");
-    let contacts = [2_019, 2_020].map(|now| state.candidate_contact(time(now)));
-    assert_eq!(contacts, [CandidateContact::Recent, CandidateContact::Lost]);
+    assert_eq!([1_019, 1_020].map(|now| state.is_followed(LAG, time(now))), [true, false]);
     let mut alone = leader(&[1]);
-    assert_eq!(alone.candidate_contact(time(0)), CandidateContact::NoCandidate);
+    assert!(alone.is_followed(Duration::ZERO, time(0)));
     assert!(fetch(&mut alone, 2, 0, 40).isr_change.is_some());
     assert_eq!(
         alone.oldest_candidate_fetch(),

@@ -167,3 +167,12 @@ fn a_leader_serves_no_follower_only_while_all_in_sync_ones_receive_nothing() {
     state.follower_receives(BrokerId(3), BrokerEpoch(13), time(2_200));
     assert!(!state.serves_no_follower(), "one follower is enough");
 }
+
+#[test]
+fn a_check_before_a_follower_has_joined_does_not_count_against_it() {
+    let mut state = leader(&[1]);
+    let change = fetch(&mut state, 2, 0, 10).isr_change.unwrap();
+    let _ = state.isr_tick(time(20), defaults());
+    let _ = state.isr_answered(&change, Ok(PartitionEpoch(1)));
+    assert!(state.is_in_sync(BrokerId(2)) && !state.serves_no_follower());
+}
