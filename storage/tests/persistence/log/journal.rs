@@ -136,11 +136,13 @@ fn a_log_that_is_cut_when_it_is_opened_again_voids_its_entries() {
 }
 
 #[test]
-fn a_journal_without_its_boot_id_is_not_skipped_in_silence() {
+fn a_journal_that_may_not_fit_its_logs_is_not_skipped_in_silence() {
     let (node, _log) = Node::with_log();
+    let read = || ReplayedDir::read(Arc::new(node.disk.clone()), Path::new("/")).unwrap_err().to_string();
+    replace_file(&node.disk, Path::new("/boot.id"), b"boot-1 2 1\n").unwrap();
+    assert!(read().contains("an earlier release has used the logs"));
     node.disk.remove(Path::new("/boot.id")).unwrap();
-    let error = ReplayedDir::read(Arc::new(node.disk.clone()), Path::new("/")).unwrap_err();
-    assert!(error.to_string().contains("boot.id is missing"), "{error}");
+    assert!(read().contains("boot.id is missing"));
 }
 
 #[test]
@@ -164,13 +166,10 @@ fn a_directory_can_be_read_as_after_the_replay_without_a_change() {
 }
 
 #[test]
-fn such_a_read_reports_damage_and_ignores_a_journal_that_an_earlier_release_has_ignored() {
+fn such_a_read_reports_damage() {
     let (node, _log) = Node::with_log();
     node.lose_power();
     node.damage_second_record();
     let view = node.view();
     assert_eq!((view.damage, view.incomplete), (Some(JournalDamage::Record(1)), ["/t-0".into()].into()));
-    replace_file(&node.disk, Path::new("/boot.id"), b"boot-1 2 1\n").unwrap();
-    assert_eq!(node.view().damage, None);
-    assert_eq!(contents(&*node.view().disk, SEGMENT), contents(&node.disk, SEGMENT));
 }
