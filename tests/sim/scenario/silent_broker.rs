@@ -68,13 +68,13 @@ fn draw_broker(world: &mut World) -> usize {
     (controller + 1 + world.rng.below(NODES - 1)) % NODES
 }
 
-/// After a change of the metadata, the responses of the node wait for its disk. So its broker sends requests again.
+/// The node's response to a change of the metadata waits for its disk, but its heartbeats go on.
 fn stall_metadata(world: &mut World, at: usize, change: oneshot::Sender<()>) {
     world.note(&format!("the metadata disk at place {at} stalls"));
     world.places[at].hardware.metadata.set(Speed::Stalled);
     change.send(()).expect("the client waits");
-    let requests = count_requests(world);
-    assert!(requests > SENDERS * MAX_REQUESTS, "only {requests} requests: no response waits for the disk");
+    assert_all_stay_alive(world, CALM);
+    assert!(world.newest_image().topics.by_name("late").is_some(), "the metadata has not changed");
     world.places[at].hardware.metadata.set(Speed::Fast);
 }
 
