@@ -65,6 +65,11 @@ fn a_broker_that_never_returns_only_delays_the_lift() {
     NODES.iter().for_each(|id| cluster.node(*id).begin());
     NODES.iter().for_each(|id| cluster.node(*id).await_ready());
     wait_until("the missing broker is fenced", || cluster.is_fenced(1, 4));
+    // That release has synced nothing, so after its crash only the missing broker may have the last records.
+    let user = User::of(&cluster.bootstrap());
+    for topic in ["orders", "__consumer_offsets"] {
+        user.await_success(&format!("partition elect --unclean --yes --topic {topic}"));
+    }
     assert_eq!(contents(&cluster, true), before);
 
     cluster.node(4).begin();
