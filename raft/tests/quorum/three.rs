@@ -116,6 +116,8 @@ async fn voters_that_start_together_do_not_wait_for_their_leases() {
     for id in 1..=3 {
         trio.crash(id).await;
     }
+    // The last messages of the old leader are lost meanwhile.
+    tokio::time::sleep(Duration::from_secs(1)).await;
     let began = Instant::now();
     for id in 1..=3 {
         trio.boot(id).await;
