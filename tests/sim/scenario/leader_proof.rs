@@ -17,7 +17,7 @@ const FOLLOWER: Machine = 5;
 /// From a cut to the last acknowledgement, and to the first refusal, ms.
 const LAST_ACKNOWLEDGEMENT: u64 = 3_000;
 const FIRST_REFUSAL: u64 = 5_500;
-/// The pause between two records, and the timeout of each, ms.
+/// The pause between two records, ms.
 const INTERVAL: u64 = 100;
 
 const CHECKS: &[fn(&mut World, &Client)] = &[
@@ -45,7 +45,9 @@ fn a_healthy_leader_waits_for_no_disk(world: &mut World, client: &Client) {
     create(world, client, "healthy", &[LEADER, FOLLOWER]);
     let disk = world.places[place_of(FOLLOWER)].hardware.data.clone();
     disk.set(Speed::Slow(5 * INTERVAL));
-    assert_acknowledges(world, client, LEADER, "healthy");
+    let responses = produce(world, client, LEADER, "healthy");
+    let is_prompt = |[before, next]: &[(u64, i16); 2]| next.1 == 0 && next.0 - before.0 < 2 * INTERVAL;
+    assert!(responses.array_windows().all(is_prompt), "{responses:?}");
     disk.set(Speed::Fast);
 }
 
@@ -108,7 +110,7 @@ fn produce(world: &mut World, client: &Client, leader: Machine, topic: &str) -> 
     let (mut wire, begun, mut responses) = (connect(world, client, leader), world.now(), vec![]);
     while world.now() - begun <= FIRST_REFUSAL {
         pass(world, INTERVAL);
-        let request = producing(world, topic).with_acks(1).with_timeout_ms(INTERVAL as i32);
+        let request = producing(world, topic).with_acks(1).with_timeout_ms(30_000);
         let response = world.complete(wire.call(PRODUCE, &request)).unwrap();
         responses.push((world.now() - begun, response.responses[0].partition_responses[0].error_code));
     }
@@ -126,6 +128,8 @@ fn assert_stops(world: &mut World, client: &Client, leader: Machine, topic: &str
     let responses = produce(world, client, leader, topic);
     let is_late = |(at, code): &(u64, i16)| *code == 0 && *at > LAST_ACKNOWLEDGEMENT;
     assert!(!responses.iter().any(is_late), "{topic}: {responses:?}");
+    let is_early_refusal = |(at, code): &(u64, i16)| *code != 0 && *at <= FIRST_REFUSAL;
+    assert!(responses.iter().any(is_early_refusal), "{topic}: {responses:?}");
     let last = responses.last().map(|(_, code)| *code);
     assert_eq!(last, Some(ErrorCode::NotLeaderOrFollower.code()), "{topic}: {responses:?}");
 }

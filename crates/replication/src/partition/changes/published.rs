@@ -10,8 +10,13 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 use storage::sync::Mutex;
 use tokio::sync::futures::OwnedNotified;
+use tokio::time::{Timeout, timeout};
+
+/// The longest wait of `acks=1` for a proof of leadership. It holds up all later responses on its connection.
+const MAX_PROOF_WAIT: Duration = Duration::from_secs(2);
 
 /// The current offsets of one partition. Only the partition publishes, after its log has what the offsets say.
 #[derive(Debug)]
@@ -76,7 +81,7 @@ pub struct OffsetWait {
     /// Set while it may be among the waiters.
     key: Option<WaiterKey>,
     /// From then on, the wait is only for the leader's own log.
-    confirmation: Option<Pin<Box<OwnedNotified>>>,
+    confirmation: Option<Pin<Box<Timeout<OwnedNotified>>>>,
     /// A producer can repeat its request at another leader.
     is_of_producer: bool,
 }
@@ -203,13 +208,14 @@ impl PublishedOffsets {
     }
 
     /// The wait of `acks=1` on a leader that may have been replaced: for the commit, or for the `confirmation`.
+    /// Fails if neither comes in time.
     pub(in crate::partition) fn wait_for_commit_or(
         self: Arc<Self>,
         confirmation: OwnedNotified,
         (end, epoch): (Offset, LeaderEpoch),
     ) -> OffsetWait {
         let mut wait = self.wait_for_commit(end, epoch).of_producer();
-        wait.confirmation = Some(Box::pin(confirmation));
+        wait.confirmation = Some(Box::pin(timeout(MAX_PROOF_WAIT, confirmation)));
         wait
     }
 
@@ -241,9 +247,10 @@ impl Future for OffsetWait {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let OffsetWait { published, awaited, target, epoch, key, confirmation, is_of_producer } =
             self.get_mut();
-        let is_confirmed = confirmation.take_if(|notified| notified.as_mut().poll(cx).is_ready()).is_some();
+        let proof = confirmation.as_mut().map_or(Poll::Pending, |proof| proof.as_mut().poll(cx));
         let mut inner = published.inner.lock();
-        if is_confirmed {
+        if let Poll::Ready(Ok(())) = proof {
+            *confirmation = None;
             key.take().map(|key| inner.waiters[*awaited as usize].remove(&key));
             *awaited = AwaitedOffset::AcknowledgedEnd;
         }
@@ -251,7 +258,8 @@ impl Future for OffsetWait {
             *key = None;
             return Poll::Ready(outcome);
         }
-        if *is_of_producer && inner.offsets.has_handed_over {
+        let is_unproven = matches!(proof, Poll::Ready(Err(_)));
+        if is_unproven || *is_of_producer && inner.offsets.has_handed_over {
             return Poll::Ready(Err(ErrorCode::NotLeaderOrFollower));
         }
         let key = *key.get_or_insert_with(|| WaiterKey { target: *target, id: inner.next_id() });

@@ -206,8 +206,17 @@ async fn a_dropped_wait_is_removed() {
     assert_eq!(published.waiters(), 0);
 }
 
-#[test]
-fn a_leader_in_doubt_acknowledges_after_the_commit_or_a_confirmation_unless_it_was_replaced() {
+#[tokio::test(start_paused = true)]
+async fn a_leader_in_doubt_gives_up_an_acknowledgement_after_two_seconds() {
+    let (certainty, now) = (LeaderCertainty::default(), Mono::from_ms(1_000));
+    certainty.renew(now);
+    let began = tokio::time::Instant::now();
+    let wait = published().wait_for_commit_or(certainty.doubt(now).unwrap(), (10, LeaderEpoch(1)));
+    assert_eq!((wait.await, began.elapsed().as_secs()), (Err(ErrorCode::NotLeaderOrFollower), 2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_in_doubt_acknowledges_after_the_commit_or_a_confirmation_unless_it_was_replaced() {
     let (certainty, now) = (LeaderCertainty::default(), Mono::from_ms(1_000));
     assert!(certainty.doubt(now).is_none());
     let outcome_after = |event: &dyn Fn(&PublishedOffsets)| {
