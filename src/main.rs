@@ -29,6 +29,7 @@ use std::os::unix::process::CommandExt;
 use std::panic::PanicHookInfo;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::time::Duration;
 use tracing::Level;
 use tracing_subscriber::fmt::format;
 use tracing_subscriber::layer::SubscriberExt;
@@ -48,6 +49,8 @@ const HEAD: &str = "";
 
 /// Threads for syncs and reads from disk, besides those that commit or validate batches.
 const DISK_THREADS: usize = 56;
+/// The idle threads take turns. With tokio's 10 s, periodic work would keep all those of a burst of syncs alive.
+const IDLE_THREAD_TIME: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
     // mimalloc's feature `no_thp` keeps it from asking for huge pages, but the kernel may use them unasked.
@@ -146,6 +149,7 @@ fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
     let committing = COMMITTER_THREADS * loaded.config.log_dirs.len();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .max_blocking_threads(DISK_THREADS + committing + drave::validation_threads())
+        .thread_keep_alive(IDLE_THREAD_TIME)
         .thread_name("drave")
         .on_thread_unpark(common::seam::workers::begin_turn)
         .on_thread_park(common::seam::workers::end_turn)
