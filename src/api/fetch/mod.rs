@@ -281,9 +281,9 @@ impl Fetch {
         let RequestedPartition { number, key, .. } = &self.partitions[nth];
         let Some(changes) = session.changes_of(*number, key) else { return results.mark_dirty(nth) };
         results.track(nth, changes, *number, self.interest(cx));
-        // Consumers that read from the follower wait for its high watermark (KIP-392). Below `min.insync.replicas` the
-        // follower may have to lead, and could not raise the high watermark then.
-        if cx.node.config.fetch.redirects_to_nearest_replica() || results.is_below_min_isr(nth) {
+        // Consumers that read from the follower wait for its high watermark (KIP-392). Without a spare replica, the
+        // follower could not raise the high watermark if it had to lead.
+        if cx.node.config.fetch.redirects_to_nearest_replica() || results.lacks_spare_replica(nth) {
             let sent = session.sent_high_watermark(key);
             results.respond_at_once_if(nth, |high_watermark| sent.is_none_or(|sent| sent < high_watermark));
         }

@@ -160,9 +160,9 @@ impl ReadResults {
         }
     }
 
-    /// Whether the ISR of the nth partition is smaller than `min.insync.replicas`.
-    pub(crate) fn is_below_min_isr(&self, nth: usize) -> bool {
-        self.partitions[nth].source.as_ref().is_some_and(|(_, offsets)| !offsets.is_in_sync)
+    /// Whether the ISR of the nth partition has at most `min.insync.replicas` members.
+    pub(crate) fn lacks_spare_replica(&self, nth: usize) -> bool {
+        self.partitions[nth].source.as_ref().is_some_and(|(_, offsets)| offsets.lacks_spare_replica)
     }
 
     /// Counts the partitions that were read, the bytes of their records, and the failures.

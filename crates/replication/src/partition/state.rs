@@ -354,6 +354,10 @@ impl State {
         }
     }
 
+    pub(crate) fn lacks_spare_replica(&self) -> bool {
+        self.leads() && self.assignment.isr.len() <= self.required_isr()
+    }
+
     fn required_isr(&self) -> usize {
         self.min_insync.min(self.assignment.replicas.len() - self.assignment.first_copies.len())
     }

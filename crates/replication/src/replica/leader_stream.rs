@@ -158,7 +158,7 @@ impl LeaderStream {
         let mut sender = self.sender.lock();
         if ends
             .iter()
-            .try_for_each(|end| self.record_end(&mut sender.partitions, end, isr, now, &mut wake_ups))
+            .try_for_each(|end| self.record_end(&sender.partitions, end, isr, now, &mut wake_ups))
             .is_none()
         {
             sender.end();
@@ -172,7 +172,7 @@ impl LeaderStream {
     /// `None` if the follower has to fetch.
     fn record_end(
         &self,
-        partitions: &mut StreamedPartitions,
+        partitions: &StreamedPartitions,
         end: &StreamAcknowledgement,
         isr: &IsrProposals,
         now: Mono,
@@ -183,11 +183,7 @@ impl LeaderStream {
         let end = FollowerEnd { follower: self.follower, epoch: partition.epoch, log_end, log_start };
         let step = partition.replica.acknowledge(end, &self.contact, now, wake_ups).ok()?;
         step.isr_change.into_iter().for_each(|change| isr.propose(partition.replica.clone(), change));
-        if step.accepted?.is_under_min_isr {
-            // The follower may have to lead, and could not raise the high watermark itself.
-            partitions.send_offsets_soon();
-        }
-        Some(())
+        step.accepted
     }
 
     /// Sends frames until the connection fails. The follower closes it once the stream has ended.

@@ -27,6 +27,9 @@ pub struct PartitionOffsets {
     pub low_watermark: Offset,
     /// The ISR has at least `min.insync.replicas` members, as acks=all requires.
     pub is_in_sync: bool,
+    /// The ISR has no more members than that. A successor of this leader could not raise the high watermark, so the
+    /// followers are sent each one at once.
+    pub lacks_spare_replica: bool,
     /// This leader has asked for a successor, because its disk hangs. The same disk may keep it from learning of one.
     pub has_handed_over: bool,
 }

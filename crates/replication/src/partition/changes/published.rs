@@ -41,7 +41,8 @@ pub struct Interest {
     /// Committed or deleted records.
     pub committed: bool,
     /// Marks the partition dirty after any other change, without waking the subscriber. A follower is woken once
-    /// records that it had appended before may be confirmed.
+    /// records that it had appended before may be confirmed. With `appended`, a leader wakes it for a high watermark
+    /// that [must not wait](PartitionOffsets::lacks_spare_replica).
     pub other: bool,
     /// The subscription ends with the first published change that wakes the subscriber.
     pub once: bool,
@@ -113,7 +114,9 @@ impl Interest {
         let role = |offsets: &PartitionOffsets| (offsets.leads, offsets.follows, offsets.leader_epoch);
         let committed =
             |offsets: &PartitionOffsets| (offsets.log_start, offsets.high_watermark, offsets.last_stable);
+        let urgent_watermark = |it: &PartitionOffsets| it.lacks_spare_replica.then_some(it.high_watermark);
         role(before) != role(after)
+            || self.appended && self.other && urgent_watermark(after) > urgent_watermark(before)
             || self.appended && before.log_end != after.log_end
             || self.other
                 && after.follows

@@ -23,6 +23,7 @@ fn offsets(epoch: i32, high_watermark: Offset) -> PartitionOffsets {
         last_stable: high_watermark,
         low_watermark: 0,
         is_in_sync: true,
+        lacks_spare_replica: false,
         has_handed_over: false,
     }
 }
@@ -60,6 +61,18 @@ fn a_change_during_a_take_is_in_the_next_set() {
     // From here on the task reads the partition, and may miss this change.
     marker.mark_dirty(TASK);
     assert_eq!(take(), [PARTITION]);
+}
+
+#[test]
+fn a_follower_is_woken_for_a_high_watermark_only_if_the_isr_has_no_spare_replica() {
+    let (published, notifier) = (published(), Arc::<ChangeNotifier>::default());
+    let _subscription =
+        published.subscribe(&published.current(), Interest { other: true, ..APPENDED }, &notifier, 3);
+    let wakes = |(high_watermark, lacks_spare_replica)| {
+        publish(&published, PartitionOffsets { lacks_spare_replica, ..offsets(1, high_watermark) });
+        notified(&notifier).is_some()
+    };
+    assert_eq!([(6, false), (6, true), (6, true), (7, true)].map(wakes), [false, true, false, true]);
 }
 
 #[test]

@@ -60,12 +60,6 @@ pub(crate) struct StreamStep<T> {
     pub isr_change: Option<IsrChange>,
 }
 
-/// The partition after an acknowledgement.
-pub(crate) struct Acknowledged {
-    /// The ISR has fewer members than `min.insync.replicas`.
-    pub is_under_min_isr: bool,
-}
-
 impl Replica {
     /// Checks for followers that lag. Returns an ISR change to propose. The partition stays dirty for this check while
     /// a follower lags.
@@ -349,24 +343,23 @@ impl Replica {
         stream: &Arc<StreamContact>,
         now: Mono,
         wake_ups: &mut WakeUps,
-    ) -> Result<StreamStep<Acknowledged>, ErrorCode> {
+    ) -> Result<StreamStep<()>, ErrorCode> {
         self.check_dir()?;
         let FollowerProcess { id, broker_epoch } = end.follower;
         let mut inner = self.inner.lock();
         // An acknowledgement is valid only in its leader epoch.
         inner.state.check_leader(end.epoch)?;
         inner.state.check_fetching(id, broker_epoch)?;
-        let acknowledged = Acknowledged { is_under_min_isr: inner.state.check_in_sync().is_err() };
         if end.log_end < inner.state.acknowledged_end(id) {
             // From an earlier connection. The high watermark would wait for records that the follower has acknowledged.
-            return Ok(StreamStep { accepted: Some(acknowledged), isr_change: None });
+            return Ok(StreamStep { accepted: Some(()), isr_change: None });
         }
         inner.state.set_follower_active(id);
         let fetch = FollowerFetch { broker_epoch, offset: end.log_end, log_start: end.log_start };
         let moved = inner.state.follower_fetched(id, fetch, now)?;
         inner.state.set_follower_stream(id, stream);
         self.publish(&mut inner, moved.high_watermark);
-        let accepted = inner.state.is_in_sync(id).then_some(acknowledged);
+        let accepted = inner.state.is_in_sync(id).then_some(());
         wake_ups.merge(inner.unlock());
         Ok(StreamStep { accepted, isr_change: moved.isr_change })
     }

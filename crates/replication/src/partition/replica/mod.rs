@@ -561,6 +561,7 @@ impl Inner {
             last_stable,
             low_watermark: self.state.low_watermark(),
             is_in_sync: self.state.check_in_sync().is_ok(),
+            lacks_spare_replica: self.state.lacks_spare_replica(),
             has_handed_over: self.state.has_handed_over(),
         }
     }

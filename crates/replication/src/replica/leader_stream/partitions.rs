@@ -103,11 +103,6 @@ impl StreamedPartitions {
         self.mark_changed(self.all.len() - 1);
     }
 
-    /// Changed offsets do not wait for the next records.
-    pub(crate) fn send_offsets_soon(&mut self) {
-        self.has_backlog = true;
-    }
-
     /// Whether there may be changes that cannot wait until a frame is due.
     pub fn is_urgent(&self) -> bool {
         self.has_backlog || self.notifier.is_notified()

@@ -54,6 +54,7 @@ impl MemoryLog {
             last_stable: 0,
             low_watermark: 0,
             is_in_sync: true,
+            lacks_spare_replica: false,
         };
         MemoryLog {
             published: Arc::new(PublishedOffsets::new(offsets)),
