@@ -134,7 +134,7 @@ fn a_truncation_takes_back_the_commit_of_its_records() {
 async fn every_commit_ends_on_the_threads_of_the_committer() {
     let life = journal::with_topics(&Arc::new(FaultDisk::new(1)));
     life.pace(CommitPace::Threads);
-    let produce = async |replica: Arc<Replica>| {
+    let produce = |replica: Arc<Replica>| async move {
         for nth in 0..100 {
             let records = record(&"x".repeat(if nth % 10 == 0 { 5000 } else { 1 }));
             if let Some(pending) =
