@@ -117,7 +117,7 @@ async fn voters_that_start_together_do_not_wait_for_their_leases() {
         trio.crash(id).await;
     }
     // The last messages of the old leader are lost meanwhile.
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    tokio::time::sleep(trio.settings.heartbeat).await;
     let began = Instant::now();
     for id in 1..=3 {
         trio.boot(id).await;

@@ -161,6 +161,15 @@ fn broker(id: i32, truths: &[DecidedPartition]) -> BrokerProcess {
     life
 }
 
+/// Broker 1 leads, and does not need broker 2 for `min.insync.replicas`. No frame is then sent for a high watermark.
+fn with_spare_replica(id: i32) -> BrokerProcess {
+    let mut image = (*truth(1, 0, &[1, 2]).image(0)).clone();
+    image.apply_all(&[set("min.insync.replicas", "1")]).unwrap();
+    let mut life = broker(id, &[]);
+    life.reconciler.reconcile(Arc::new(image), NOW);
+    life
+}
+
 /// Starts the fetchers of broker `id` for its current roles.
 fn follow(id: i32, life: &mut BrokerProcess, leader: &Leader) -> Fetchers<Leader> {
     follow_by(leader.clone(), leader.contact.clone(), leader.clock, id, life)

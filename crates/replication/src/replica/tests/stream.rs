@@ -262,8 +262,7 @@ async fn a_stream_replaces_fetches_while_there_are_only_records() {
 
 #[tokio::test]
 async fn frames_that_arrive_together_are_acknowledged_with_one_write() {
-    let truths = [truth(1, 0, &[1, 2])];
-    let [life, mut follower] = [1, 2].map(|id| broker(id, &truths));
+    let [life, mut follower] = [1, 2].map(with_spare_replica);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let _fetchers = leader.follow(&mut follower);
     until(|| leader.has_streamed.load(Ordering::Relaxed)).await;

@@ -48,7 +48,7 @@ async fn each_record_is_committed_after_one_round_trip() {
 /// The follower may have been elected after it sent them.
 #[tokio::test(start_paused = true)]
 async fn confirmations_that_were_under_way_are_no_proof_of_leadership() {
-    let life = broker(1, &[truth(1, 0, &[1, 2])]);
+    let life = with_spare_replica(1);
     let (leader, _inbox) = StreamingLeader::new(&life);
     let Leader { replica, clock, .. } = leader.leader.clone();
     assert!(replica.candidate_streams().is_none());
