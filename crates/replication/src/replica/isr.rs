@@ -155,7 +155,8 @@ impl<A: AlterIsr> IsrManager<A> {
             for (follower, reason) in replica.take_isr_events() {
                 log.add(replica.name(), follower, reason);
             }
-            if let Some(change) = replica.isr_tick(now, self.limits) {
+            let limits = replica.limits_for_disk(now, self.limits);
+            if let Some(change) = replica.isr_tick(now, limits) {
                 self.pending.push(Proposal { replica, change });
             }
         }

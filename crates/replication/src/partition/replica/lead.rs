@@ -61,17 +61,21 @@ pub(crate) struct StreamStep<T> {
 }
 
 impl Replica {
+    /// The limits for followers whose disks are as slow as this replica's.
+    pub(crate) fn limits_for_disk(&self, now: Mono, limits: LagLimits) -> LagLimits {
+        let is_busy = self.dir.load().space().write_back().report().was_busy(now);
+        let limits = if is_busy { limits.on_busy_disk() } else { limits };
+        let commits = self.inner.lock().committer.report();
+        limits.with_commit_time(commits.last_wait.max(commits.current_wait))
+    }
+
     /// Checks for followers that lag. Returns an ISR change to propose. The partition stays dirty for this check while
     /// a follower lags.
     pub(crate) fn isr_tick(&self, now: Mono, limits: LagLimits) -> Option<IsrChange> {
-        let is_busy = self.dir.load().space().write_back().report().was_busy(now);
-        let limits = if is_busy { limits.on_busy_disk() } else { limits };
         let mut inner = self.inner.lock();
         if !inner.state.leads() {
             return None;
         }
-        let commits = inner.committer.report();
-        let limits = limits.with_commit_time(commits.last_wait.max(commits.current_wait));
         let moved = inner.state.isr_tick(now, limits);
         self.publish_moved(&mut inner, moved)
     }
