@@ -279,6 +279,19 @@ mod tests {
     }
 
     #[test]
+    fn commit_times_count_only_in_the_limits_for_a_disk() {
+        let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
+        let lag = Duration::from_millis(100);
+        scene.read(0, NOW.mono);
+        append(&scene.replica, "a").unwrap();
+        scene.life.commit();
+        // The follower is late by less than any commit takes.
+        let (late, limits) = (NOW.mono.plus(lag), LagLimits::both(lag - Duration::from_nanos(1)));
+        assert_eq!(scene.replica.isr_tick(late, scene.replica.limits_for_disk(late, limits)), None);
+        assert!(scene.replica.isr_tick(late, limits).is_some());
+    }
+
+    #[test]
     fn a_session_that_forgets_a_partition_late_does_not_disturb_its_next_session() {
         let mut scene = Scene::new(&[BrokerId(1), BrokerId(2)]);
         let at = |ms| NOW.mono.plus(Duration::from_millis(ms));
