@@ -24,6 +24,8 @@ pub struct Net {
 
 struct State {
     up: BTreeMap<u64, Quorum>,
+    /// By member.
+    crashes: BTreeMap<u64, u32>,
     /// Cut directions: from, to.
     cuts: BTreeSet<(u64, u64)>,
     /// Requests that are lost, while responses in the same direction arrive: from, to.
@@ -46,12 +48,15 @@ struct State {
 pub struct Endpoint {
     net: Net,
     from: u64,
+    /// The member's crashes before this start. Tasks of openraft outlive a shutdown, unlike those of a process.
+    crashes: u32,
 }
 
 impl Net {
     pub fn new(seed: u64, loss: u32) -> Net {
         let state = State {
             up: BTreeMap::new(),
+            crashes: BTreeMap::new(),
             cuts: BTreeSet::new(),
             blocked: BTreeSet::new(),
             moved: BTreeMap::new(),
@@ -104,6 +109,10 @@ impl Net {
         self.state.lock().unwrap().keep_alives
     }
 
+    fn crashes(&self, id: u64) -> u32 {
+        self.state.lock().unwrap().crashes.get(&id).copied().unwrap_or(0)
+    }
+
     fn address(&self, id: u64) -> String {
         let moved = self.state.lock().unwrap().moved.get(&id).cloned();
         moved.unwrap_or_else(|| format!("node {id}"))
@@ -144,7 +153,8 @@ impl Transport for Endpoint {
         request: Bytes,
         limit: Duration,
     ) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
-        let is_there = to.address == self.net.address(to.id);
+        let is_running = self.crashes == self.net.crashes(self.from);
+        let is_there = is_running && to.address == self.net.address(to.id);
         let carried = tokio::time::timeout(limit, async move {
             match if is_there { self.net.deliver(self.from, to.id, request).await } else { None } {
                 Some(answer) => answer,
@@ -183,7 +193,7 @@ impl Trio {
         let settings = QuorumSettings { node_id: id, ..self.settings.clone() };
         let disk = Arc::new(self.disks[&id].clone());
         let recorder = Recorder::default();
-        let end = Endpoint { net: self.net.clone(), from: id };
+        let end = Endpoint { net: self.net.clone(), from: id, crashes: self.net.crashes(id) };
         let quorum = Quorum::start(settings, disk, Box::new(recorder.clone()), end).await.unwrap();
         self.net.state.lock().unwrap().up.insert(id, quorum.clone());
         self.up.insert(id, (quorum, recorder));
@@ -192,6 +202,7 @@ impl Trio {
     /// Cuts the power of a member.
     pub async fn crash(&mut self, id: u64) {
         self.net.state.lock().unwrap().up.remove(&id);
+        *self.net.state.lock().unwrap().crashes.entry(id).or_default() += 1;
         self.disks[&id].power_off_after(0);
         if let Some((quorum, _)) = self.up.remove(&id) {
             quorum.shutdown().await;
