@@ -22,6 +22,8 @@ mod metadata_runtime;
 mod metadata_setup;
 mod metadata_thread;
 mod overload;
+mod pauses;
+mod redirection;
 mod registered_broker;
 mod registration;
 mod request_gate;
@@ -139,10 +141,9 @@ impl Broker {
             failure = metadata.failure() => return Err(failure.into()),
         };
         if let Some(registered) = &registered {
-            gate.report_unreachable(&registered.context().problems);
+            gate.report_refusal(&registered.context().problems);
             overload::watch(registered.context(), server.load(), &metadata);
-            let is_suspended = registered.is_suspended.subscribe();
-            seam::spawn(gate.clone().close_while_unreachable(is_suspended, server.disconnector()));
+            registered.start_redirection(server.client_disconnector());
             seam::spawn(gate.clone().close_while_refused(server.disconnector()));
         }
         Ok(Broker { components, controller, metadata, server, gate, advertised, registered })

@@ -282,6 +282,14 @@ impl PeerLink {
         self.grants(probe(member), QUERY_TIMEOUT).await.is_some()
     }
 
+    /// The index of the peer's last entry, which may not be on its disk yet. `None` without a response.
+    pub async fn last_received(self, member: u64) -> Option<Option<u64>> {
+        match self.call_measured(&Request::PreVote(probe(member)), QUERY_TIMEOUT).await {
+            Ok(Response::Vote(response)) => Some(response.last_log_id.map(|id| id.index)),
+            _ => None,
+        }
+    }
+
     /// The answer to a query in the form of a pre-vote. Round trips come on top of `limit`.
     pub async fn grants(self, query: VoteRequest<Types>, limit: Duration) -> Option<bool> {
         let limit = self.network.round_trips.timeout(self.peer.id, limit);

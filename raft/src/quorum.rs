@@ -53,7 +53,7 @@ pub struct Quorum {
     scrubber: Arc<WalScrubber>,
     eraser: Arc<SecretEraser>,
     incoming: Arc<Incoming>,
-    network: PeerNetwork,
+    pub(crate) network: PeerNetwork,
     pub(crate) addresses: Addresses,
     pub(crate) caught_up: CaughtUp,
     /// Locked during a change of the members.
@@ -358,14 +358,21 @@ impl Quorum {
         }
     }
 
-    /// Returns once the disks of a majority seem to hang. Their members still respond to heartbeats.
+    /// Returns once a majority responds to heartbeats, but stores no entry. If their disks hang, another leader could
+    /// do no better. If the entries do not even arrive, as with a wrong MTU, this member hands over.
     async fn majority_stalled(&self, transfer_time: Duration) {
         sleep(MAJORITY_TIMEOUT + transfer_time).await;
         loop {
             sleep(CONFIRM_TIMEOUT).await;
             if self.lacks_copies() {
-                return;
+                break;
             }
+        }
+        if self.starves_majority().await {
+            tracing::warn!(
+                "the metadata of this controller does not reach the others; handing over to another one"
+            );
+            self.hand_over().await;
         }
     }
 
@@ -443,6 +450,15 @@ impl Quorum {
     pub fn silence(&self) -> Duration {
         // After a restart, a former leader is its own leader until it learns of another one.
         if leads(&self.raft) { Duration::ZERO } else { self.incoming.silence() }
+    }
+
+    /// The same as [`Quorum::silence`], but heartbeats do not count while the entries that they announce fail to arrive.
+    pub fn time_without_entries(&self) -> Duration {
+        if leads(&self.raft) {
+            Duration::ZERO
+        } else {
+            self.incoming.silence().max(self.incoming.starvation())
+        }
     }
 
     /// Time since the last request of another leader, or since the start.

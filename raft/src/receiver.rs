@@ -10,6 +10,7 @@ use openraft::storage::Snapshot;
 use parking_lot::Mutex;
 use tokio::spawn;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::applier::Applier;
 use crate::candidates::Candidates;
@@ -42,6 +43,8 @@ pub(crate) struct Incoming {
     pub store: Store,
     pub heartbeats: LeaderHeartbeats,
     pub leader_probes: LeaderProbes,
+    /// Since when the heartbeats have named committed entries that this member lacks, and no entry has arrived.
+    starved_since: Mutex<Option<Instant>>,
     /// The highest term of a leader that has sent entries. The store has it only once the vote is durable.
     pub newest_term: watch::Sender<u64>,
     /// Set while the log may lack committed entries: the lowest term in which this member may lead it.
@@ -82,6 +85,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
         Request::KeepAlive(vote) => incoming.note_leader(vote, None),
         Request::Vote(_) | Request::PreVote(_) | Request::TransferLeader(_) => {}
     }
+    incoming.note_supply(&request);
     let response = match request {
         Request::PreVote(vote) if is_leader_query(&vote) => {
             let vote_granted = !leads(raft) && incoming.misses_leader(term);
@@ -185,6 +189,7 @@ impl Incoming {
             store,
             heartbeats,
             leader_probes: LeaderProbes::default(),
+            starved_since: Mutex::default(),
             newest_term: watch::Sender::default(),
             first_unused_term: Mutex::default(),
             has_diverged: watch::Sender::default(),
@@ -218,6 +223,25 @@ impl Incoming {
     /// Time since the last request of a leader.
     pub fn silence(&self) -> Duration {
         self.leader.lock().silence()
+    }
+
+    /// For how long this member has lacked committed entries without receiving any, although heartbeats arrive.
+    pub fn starvation(&self) -> Duration {
+        self.starved_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    fn note_supply(&self, request: &Request) {
+        let is_starved = match request {
+            Request::Append(append) => append.entries.is_empty() && append.leader_commit > self.store.last(),
+            Request::Chunk(_) => false,
+            _ => return,
+        };
+        let mut since = self.starved_since.lock();
+        if is_starved {
+            since.get_or_insert_with(Instant::now);
+        } else {
+            *since = None;
+        }
     }
 
     /// The time until the leader is late; zero if it is. That is well before its timeout, because a short stall must be

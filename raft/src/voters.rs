@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use openraft::ChangeMembers;
 use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -13,6 +14,7 @@ use openraft::type_config::alias::InstantOf;
 use parking_lot::Mutex;
 
 use crate::quorum::{ProposeError, Quorum, propose_error};
+use crate::transport::PeerMember;
 use crate::types::{Member, Types};
 
 type Metrics = openraft::RaftMetrics<Types>;
@@ -280,6 +282,20 @@ impl Quorum {
             }
             error => Err(error),
         }
+    }
+
+    /// Whether a majority of the voters says that it has received none of the entries that the leader awaits.
+    pub(crate) async fn starves_majority(&self) -> bool {
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let status = self.status().borrow().clone();
+        let is_starved = async |(&id, address): (&u64, &String)| {
+            let stored = last(&metrics, id);
+            let link = self.network.link(PeerMember { id, address: address.clone() });
+            stored < metrics.last_log_index && link.last_received(metrics.id).await == Some(stored)
+        };
+        let others = status.voters.iter().filter(|(id, _)| **id != metrics.id);
+        let starved = join_all(others.map(is_starved)).await.into_iter().filter(|is_starved| *is_starved);
+        starved.count() > status.voters.len() / 2
     }
 
     /// Whether the other voters that have the leader's last entry are too few to commit it.

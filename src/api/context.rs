@@ -25,6 +25,7 @@ use replication::partition::table::PartitionTable;
 use replication::replica::{IsrProposals, LeaderReachability};
 use std::collections::BTreeMap;
 use std::ops::Deref;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use storage::dirs::LogDirs;
 use tokio::time::Instant;
@@ -73,6 +74,8 @@ pub struct BrokerContext {
     /// Refreshes that prove the leadership of coordinators.
     pub leader_proof: MetadataWait,
     pub telemetry: TelemetryQueue,
+    /// Set for the moments in which this broker sends its clients to others, because it may have been replaced.
+    pub is_redirecting: AtomicBool,
 }
 
 /// The node that received a request, by the kind of listener.

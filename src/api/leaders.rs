@@ -2,7 +2,8 @@
 
 use super::context::Context;
 use super::fetch::session::TopicKey;
-use common::types::{BrokerId, LeaderEpoch};
+use super::redirection::hides_leader;
+use common::types::{BrokerId, LeaderEpoch, TopicPartition};
 use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use transport::wire::fetch_response::Endpoint;
@@ -23,7 +24,11 @@ impl CurrentLeaders {
         key: &TopicKey,
         partition: i32,
     ) -> Option<(BrokerId, LeaderEpoch)> {
-        let partition = cx.visible_topic(image, key)?.partition(partition)?;
+        let topic = cx.visible_topic(image, key)?;
+        if hides_leader(cx, TopicPartition { topic: topic.id, partition }) {
+            return None;
+        }
+        let partition = topic.partition(partition)?;
         let leader = image.brokers.get(partition.leader?)?;
         let listener = leader.listener(&cx.peer.listener)?;
         if self.endpoints.iter().all(|known| known.node != leader.id.0) {

@@ -4,9 +4,10 @@ use super::authorizer::Resource;
 use super::auto_create;
 use super::context::{Context, ServingNode};
 use super::fetch::session::TopicKey;
+use super::redirection::{REDIRECTED, hides_leader, is_redirected};
 use super::request_merge::first_of_each;
 use super::{Api, ApiReply, Handled};
-use common::types::{BrokerId, ErrorCode};
+use common::types::{BrokerId, ErrorCode, TopicPartition};
 use config::is_coordinator_topic;
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::metadata_response::*;
@@ -48,7 +49,7 @@ impl Api for MetadataRequest {
         leaders_elected(&cx, requested.as_deref()).await;
         let image = cx.image();
         let lost = cx.node.contact.lost();
-        let topics: Vec<_> = match &requested {
+        let mut topics: Vec<_> = match &requested {
             None => {
                 let all = cx.topics(&image, "", Operation::Describe);
                 all.map(|topic| topic_response(&image, topic, &lost)).collect()
@@ -59,6 +60,7 @@ impl Api for MetadataRequest {
             }
         };
         let has_operations = self.include_topic_authorized_operations;
+        let is_redirection = is_redirected(&cx) && hide_own_leaderships(&cx, &mut topics);
         let topics = topics.into_iter().map(|topic| with_operations(&cx, &image, has_operations, topic));
         let cluster = cluster_operations(&cx, &image, self.include_cluster_authorized_operations);
         let response = MetadataResponse::default()
@@ -66,11 +68,29 @@ impl Api for MetadataRequest {
             .with_cluster_id(image.cluster_id.clone().map(StrBytes::from_string))
             .with_controller_id(messages::BrokerId(controller(&image).0))
             .with_topics(topics.collect());
-        Ok(ApiReply::Now(match cx.version() {
+        let response = match cx.version() {
             8..=10 => response.with_cluster_authorized_operations(cluster),
             _ => response,
-        }))
+        };
+        Ok(if is_redirection { ApiReply::Last(response, REDIRECTED) } else { ApiReply::Now(response) })
     }
+}
+
+/// Removes this broker as the leader of the partitions that may have another one. Returns whether there was any.
+fn hide_own_leaderships(cx: &Context, topics: &mut [MetadataResponseTopic]) -> bool {
+    let mut has_hidden = false;
+    for topic in topics {
+        for partition in &mut topic.partitions {
+            if hides_leader(
+                cx,
+                TopicPartition { topic: topic.topic_id, partition: partition.partition_index },
+            ) {
+                (partition.leader_id, partition.error_code) = NO_LEADER;
+                has_hidden = true;
+            }
+        }
+    }
+    has_hidden
 }
 
 fn with_operations(

@@ -37,6 +37,7 @@ mod quorum;
 mod quotas;
 mod reassignments;
 mod records;
+mod redirection;
 mod reply;
 mod reports;
 mod request_merge;

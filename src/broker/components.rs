@@ -319,6 +319,7 @@ impl BrokerComponents {
             metadata_wait: MetadataWait::new(UNKNOWN_TOPIC_INTERVAL),
             leader_proof: MetadataWait::new(Duration::ZERO),
             telemetry: Default::default(),
+            is_redirecting: Default::default(),
         })
     }
 }

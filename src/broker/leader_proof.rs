@@ -6,11 +6,14 @@
 //!      └───────── a heartbeat is accepted, then the metadata is current ◄─────────────┘
 //! ```
 //! In doubt, `acks=1` waits for the commit of its records. Once the proof is overdue, the followers of each partition
-//! decide. The task runs on the thread of the heartbeats, so it is late whenever they are.
+//! decide, and clients are [redirected](super::redirection). The task runs on the thread of the heartbeats, so it is
+//! late whenever they are.
 
+use super::pauses::Pauses;
 use super::registration::RETRY_INTERVAL;
 use crate::api::BrokerContext;
 use common::retries::RetryBackoff;
+use common::seam::Clock;
 use common::types::Mono;
 use host::metadata_wait::catch_up;
 use peer::{DesiredState, HeartbeatSender};
@@ -30,6 +33,8 @@ const MAX_DOUBT: Duration = Duration::from_secs(2);
 pub struct ProofWatch {
     pub node: Arc<BrokerContext>,
     pub heartbeats: HeartbeatSender,
+    pub is_overdue: watch::Sender<bool>,
+    pub pauses: Arc<Pauses>,
 }
 
 impl ProofWatch {
@@ -41,16 +46,17 @@ impl ProofWatch {
             _ = desired.wait_for(|desired| *desired == DesiredState::Stopped) => {}
         }
         node.replicas.certainty().renew(Mono::MAX);
+        self.is_overdue.send_replace(false);
     }
 
     async fn watch(&mut self) -> Infallible {
-        let (node, ticks) = (self.node.clone(), self.heartbeats.quorum.heartbeats().clone());
-        let session = Duration::from_millis(node.config.heartbeats.session_timeout_ms.max(10) as u64);
-        // The last heartbeat may be older than the last tick.
-        let span = session.min(MAX_SESSION) * 5 / 7;
+        let node = self.node.clone();
         // Nobody can replace the only broker, whose idle node then need not wake up.
         let _ = node.metadata.watch().wait_for(|image| image.brokers.iter().nth(1).is_some()).await;
         let certainty = node.replicas.certainty();
+        certainty.set_follower_timeout(LagLimits::of(&node.config).unserved);
+        let ticks = Ticks::new(&node, self.heartbeats.quorum.heartbeats().clone(), self.pauses.clone());
+        let is_overdue = self.is_overdue.clone();
         loop {
             let renew = |until| {
                 let is_heard = self.heartbeats.is_heard();
@@ -59,27 +65,28 @@ impl ProofWatch {
                 }
                 is_heard
             };
-            tick_until_pause(&node, &ticks, span, renew).await;
+            ticks.until_pause(renew).await;
             let overdue = async {
                 sleep(MAX_DOUBT).await;
-                certainty.rely_on_followers(LagLimits::of(&node.config).unserved);
+                certainty.rely_on_followers();
+                is_overdue.send_replace(true);
                 std::future::pending().await
             };
             tokio::select! {
                 biased;
-                () = self.resolve_doubt(&ticks, span) => {}
+                () = self.resolve_doubt(&ticks) => {}
                 () = overdue => {}
             }
+            is_overdue.send_if_modified(std::mem::take);
         }
     }
 
     /// Begins anew after another pause, which outdates what it has found out.
-    async fn resolve_doubt(&mut self, ticks: &LeaderHeartbeats, span: Duration) {
-        let node = self.node.clone();
+    async fn resolve_doubt(&mut self, ticks: &Ticks) {
         loop {
             tokio::select! {
                 biased;
-                () = tick_until_pause(&node, ticks, span, |_| true) => {}
+                () = ticks.until_pause(|_| true) => {}
                 () = self.confirm() => return,
             }
         }
@@ -103,23 +110,34 @@ impl ProofWatch {
     }
 }
 
-/// Calls `on_tick` with the time by which the next tick is due. Returns when one is late, or `on_tick` returns false.
-async fn tick_until_pause(
-    node: &BrokerContext,
-    ticks: &LeaderHeartbeats,
+/// Shows that this process runs.
+struct Ticks {
+    clock: Clock,
+    heartbeats: LeaderHeartbeats,
+    /// A longer time between two ticks is a pause.
     span: Duration,
-    on_tick: impl Fn(Mono) -> bool,
-) {
-    let mut now = node.clock.mono();
-    loop {
-        let due = now.plus(span);
-        if !on_tick(due) {
-            return;
-        }
-        ticks.within(span * 3 / 5).await;
-        now = node.clock.mono();
-        if now >= due {
-            return;
+    pauses: Arc<Pauses>,
+}
+
+impl Ticks {
+    fn new(node: &BrokerContext, heartbeats: LeaderHeartbeats, pauses: Arc<Pauses>) -> Ticks {
+        let session = Duration::from_millis(node.config.heartbeats.session_timeout_ms.max(10) as u64);
+        // The last heartbeat may be older than the last tick.
+        let span = session.min(MAX_SESSION) * 5 / 7;
+        Ticks { clock: node.clock, heartbeats, span, pauses }
+    }
+
+    /// Calls `on_tick` with the time by which the next tick is due. Returns when one is late, or `on_tick` returns
+    /// false.
+    async fn until_pause(&self, on_tick: impl Fn(Mono) -> bool) {
+        let mut last = self.clock.mono();
+        while on_tick(last.plus(self.span)) {
+            self.heartbeats.within(self.span * 3 / 5).await;
+            let now = self.clock.mono();
+            if now.since(last) >= self.span {
+                return self.pauses.note(now.since(last));
+            }
+            last = now;
         }
     }
 }

@@ -7,6 +7,8 @@ use super::found_logs;
 use super::hanging_disks::HangingDiskFence;
 use super::leader_proof::ProofWatch;
 use super::metadata_runtime::MetadataRuntime;
+use super::pauses::Pauses;
+use super::redirection::Redirection;
 use super::registration::{Registration, register, submit_until_decided};
 use super::tasks::{self, BrokerTasks};
 use crate::api::BrokerContext;
@@ -48,7 +50,9 @@ pub struct RegisteredBroker {
     /// See [`HeartbeatSender::accepted`].
     accepted: watch::Sender<Option<Instant>>,
     /// See [`HeartbeatSender::is_suspended`].
-    pub is_suspended: watch::Sender<bool>,
+    is_suspended: watch::Sender<bool>,
+    /// The state of its [`ProofWatch`].
+    is_overdue: watch::Sender<bool>,
 }
 
 impl RegisteredBroker {
@@ -76,6 +80,7 @@ impl RegisteredBroker {
             desired,
             accepted: watch::Sender::default(),
             is_suspended: watch::Sender::default(),
+            is_overdue: watch::Sender::default(),
         };
         tokio::select! {
             biased;
@@ -97,8 +102,12 @@ impl RegisteredBroker {
         self.unfence(metadata).await?;
         // If the broker is fenced from here on, the sender of its heartbeats unfences it.
         metadata.spawn(heartbeats.run(self.desired.subscribe()));
-        let proof =
-            ProofWatch { node: self.context.clone(), heartbeats: self.heartbeats(components, metadata) };
+        let proof = ProofWatch {
+            node: self.context.clone(),
+            heartbeats: self.heartbeats(components, metadata),
+            is_overdue: self.is_overdue.clone(),
+            pauses: Pauses::of(&self.context),
+        };
         metadata.spawn(proof.run(self.desired.subscribe()));
         metadata.spawn(self.hanging_disk_fence(components, metadata).run());
         Ok(())
@@ -189,6 +198,12 @@ impl RegisteredBroker {
         };
         let dirs = seam::run_blocking(mark).await;
         seam::blocking(move || table.synced_logs().vouch(&dirs));
+    }
+
+    /// Redirects clients whenever this broker may have been replaced.
+    pub fn start_redirection(&self, disconnect_clients: impl Fn() + Send + 'static) {
+        let (node, is_suspended) = (self.context.clone(), self.is_suspended.subscribe());
+        seam::spawn(Redirection { node, is_suspended, disconnect_clients }.run(self.is_overdue.subscribe()));
     }
 
     pub fn context(&self) -> &Arc<BrokerContext> {

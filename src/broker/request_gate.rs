@@ -1,7 +1,7 @@
 //! The entry of requests. Other nodes are served at once, clients once this broker is unfenced.
 
 mod offline;
-mod unreachable;
+mod refused;
 
 use super::denied_nodes;
 use crate::api::{self, BrokerContext, ControllerContext, Node};
@@ -30,8 +30,7 @@ const NOT_A_NODE: &str = "the API is private, and this connection is for clients
                           have the ClusterAction permission on the cluster, and must use the inter-broker or \
                           controller listener";
 const STARTING: &str = "the broker is still starting";
-const UNREACHABLE: &str =
-    "the controller refuses this broker or cannot reach it, so its metadata is outdated";
+const REFUSED: &str = "the controller refuses this broker, so its metadata is outdated";
 
 const LOGIN_KEYS: [i16; 2] = [ApiKey::SaslHandshake as i16, ApiKey::SaslAuthenticate as i16];
 
@@ -41,14 +40,14 @@ pub struct RequestGate {
     controller: Arc<ControllerContext>,
     context: OnceLock<Arc<BrokerContext>>,
     is_open: watch::Sender<bool>,
-    /// See [`unreachable`].
-    is_unreachable: Arc<AtomicBool>,
+    /// See [`refused`].
+    is_refused: Arc<AtomicBool>,
 }
 
 impl RequestGate {
     pub fn new(peers: PeerService, controller: Arc<ControllerContext>) -> RequestGate {
         let is_open = watch::Sender::new(false);
-        RequestGate { peers, controller, context: OnceLock::new(), is_open, is_unreachable: Arc::default() }
+        RequestGate { peers, controller, context: OnceLock::new(), is_open, is_refused: Arc::default() }
     }
 
     /// Starts serving clients.
@@ -61,7 +60,7 @@ impl RequestGate {
 
     /// The broker, while it serves clients.
     pub fn serving(&self) -> Option<&Arc<BrokerContext>> {
-        self.context.get().filter(|_| !self.is_unreachable.load(Ordering::Relaxed))
+        self.context.get().filter(|_| !self.is_refused.load(Ordering::Relaxed))
     }
 
     /// Unlike the APIs of the quorum, brokers use these among themselves, also on nodes that are controllers too.
@@ -148,8 +147,8 @@ impl RequestHandler for RequestGate {
             if LOGIN_KEYS.contains(&frame.header.api_key) {
                 return api::serve(Node::Controller(self.controller.clone()), peer, frame).await;
             }
-            if self.is_unreachable.load(Ordering::Relaxed) {
-                return Outgoing::Close(UNREACHABLE);
+            if self.is_refused.load(Ordering::Relaxed) {
+                return Outgoing::Close(REFUSED);
             }
             match self.wait_for_start().await {
                 Some(context) => api::serve(Node::Broker(context), peer, frame).await,

@@ -28,6 +28,9 @@ use storage::disk::fault::Rng;
 /// Maximum bytes in flight or unread, in one direction of a connection.
 const WINDOW: usize = 128 << 10;
 
+/// The largest packet that passes [`Filter::LargePackets`].
+const SMALL_PACKET: usize = 1_400;
+
 /// A machine, named by the last byte of its address.
 pub type Machine = u8;
 
@@ -64,6 +67,8 @@ struct State {
     misdirected: BTreeMap<Machine, Machine>,
     /// By caller and called machine.
     firewalls: BTreeMap<(Machine, Machine), Firewall>,
+    /// With their directions.
+    filters: Vec<(Machine, Machine, Filter)>,
     listening: BTreeMap<SocketAddr, Backlog>,
     connections: BTreeMap<u64, [End; 2]>,
     opened: u64,
@@ -78,6 +83,16 @@ struct State {
 pub enum Firewall {
     Drop,
     Refuse,
+}
+
+/// The packets that a direction loses. As in TCP, nothing arrives behind a lost one.
+#[derive(Clone, Copy)]
+pub enum Filter {
+    Packets,
+    /// As with a wrong MTU.
+    LargePackets,
+    /// Those of the connections to this port.
+    Port(u16),
 }
 
 /// One direction between two machines.
@@ -162,6 +177,7 @@ impl Net {
             unpowered: BTreeSet::new(),
             misdirected: BTreeMap::new(),
             firewalls: BTreeMap::new(),
+            filters: vec![],
             listening: BTreeMap::new(),
             connections: BTreeMap::new(),
             opened: 0,
@@ -262,6 +278,16 @@ impl Net {
     /// Blocks new connections in this direction.
     pub fn block(&self, from: Machine, to: Machine, firewall: Firewall) {
         self.with(|state| state.firewalls.insert((from, to), firewall));
+    }
+
+    pub fn filter(&self, from: Machine, to: Machine, filter: Filter) {
+        self.with(|state| state.filters.push((from, to, filter)));
+    }
+
+    /// The lost packets are sent again.
+    pub fn remove_filters(&self) {
+        self.with(|state| state.filters.clear());
+        self.end_stalls();
     }
 
     /// Resets half of the connections between two machines.
@@ -424,6 +450,21 @@ impl State {
         let Some(ends) = self.connections.get(&packet.connection) else { return };
         let from = machine(ends[1 - packet.to].at);
         let to = machine(ends[packet.to].at);
+        let port = ends[packet.to].at.port();
+        let loses = |filter| match filter {
+            Filter::Packets => true,
+            Filter::LargePackets => {
+                matches!(&packet.payload, Payload::Data(bytes) if bytes.len() > SMALL_PACKET)
+            }
+            Filter::Port(closed) => packet.to == 1 && port == closed,
+        };
+        if self.filters.iter().any(|it| (it.0, it.1) == (from, to) && loses(it.2)) {
+            self.stall(packet.connection, packet.to, u64::MAX - self.now);
+            // Unlike large packets, these include the acknowledgements of the other direction.
+            if !self.filters.iter().all(|it| matches!(it.2, Filter::LargePackets)) {
+                self.stall(packet.connection, 1 - packet.to, u64::MAX - self.now);
+            }
+        }
         let link = self.link(from, to);
         if link.held_since.is_some() {
             return link.held.push(packet);

@@ -6,6 +6,7 @@ mod backups;
 mod balancing;
 mod blackout;
 mod combined;
+mod cuts;
 mod damaged_files;
 mod deaf_controller;
 mod failing_jobs;
@@ -105,7 +106,7 @@ impl fmt::Display for Outcome {
 pub type Scenario = (&'static str, fn(u64) -> Outcome);
 
 /// All scenarios by name. `DRAVE_SIM_STORY` selects one.
-pub const SCENARIOS: [Scenario; 43] = [
+pub const SCENARIOS: [Scenario; 44] = [
     ("trouble", trouble::run),
     ("swarm", swarm::run),
     ("quiet", quiet::run),
@@ -117,6 +118,7 @@ pub const SCENARIOS: [Scenario; 43] = [
     ("stalled_disk", stalled_disk::run),
     ("wiped_voters", wiped_voters::run),
     ("deaf_controller", deaf_controller::run),
+    ("cuts", cuts::run),
     ("lost_vote", lost_vote::run),
     ("in_doubt", in_doubt::run),
     ("held_stream", held_stream::run),

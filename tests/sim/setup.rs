@@ -9,7 +9,7 @@ use config::{Args, Loaded, load};
 use storage::disk::fault::Rng;
 
 /// Port of the controller listener.
-const CONTROLLER_PORT: u16 = 9093;
+pub const CONTROLLER_PORT: u16 = 9093;
 /// Log directories. The first one also holds the metadata.
 pub const DIR: &str = "/one";
 pub const OTHER_DIR: &str = "/two";

@@ -72,6 +72,8 @@ pub struct ClusterClient {
     unadvertised_bootstrap: Option<HostPort>,
     /// In a fork: the broker that has responded to its parent, with the address that was used.
     responder: Option<(i32, HostPort)>,
+    /// The broker whose connection has failed last. It may be cut off, and have outdated metadata.
+    failed: Option<i32>,
     pub brokers: BTreeMap<i32, ClusterBroker>,
     pub controller: i32,
     pub cluster_id: String,
@@ -159,6 +161,7 @@ impl ClusterClient {
             open: BTreeMap::new(),
             unadvertised_bootstrap: None,
             responder: None,
+            failed: None,
             brokers: BTreeMap::new(),
             controller: UNKNOWN,
             cluster_id: String::new(),
@@ -265,6 +268,8 @@ impl ClusterClient {
         let response = connection.call(newest, request).await;
         if matches!(response, Ok(_) | Err(ClientError::Unsupported { .. })) {
             self.open.insert(id, connection);
+        } else {
+            self.failed = Some(id);
         }
         response
     }
@@ -349,13 +354,16 @@ impl ClusterClient {
             return Ok(*id);
         }
         if let Some((id, address)) = &self.responder
+            && self.failed != Some(*id)
             && let Ok(connection) = ClientConnection::open(&self.connector, *id, address).await
         {
             self.open.insert(*id, connection);
             return Ok(*id);
         }
         let mut outcome = Ok(-1);
-        for id in self.brokers.keys().copied().collect::<Vec<_>>() {
+        let mut ids = Vec::from_iter(self.brokers.keys().copied());
+        ids.sort_by_key(|id| self.failed == Some(*id));
+        for id in ids {
             match self.connect_to(id).await {
                 Ok(connection) => {
                     self.open.insert(id, connection);

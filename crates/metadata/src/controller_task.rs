@@ -76,8 +76,8 @@ struct ControllerTask {
     images: PublishedImages,
     status: watch::Receiver<QuorumStatus>,
     waiting: VecDeque<PendingCommand>,
-    /// The last term in which this node has committed its election.
-    announced: Option<u64>,
+    /// The last term in which this node has committed its election, and when.
+    announced: Option<(u64, Instant)>,
     /// Whether the outcome of the last entry is unknown. A majority may be unreachable.
     is_outcome_unknown: bool,
     /// See [`super::Metadata::permit_lift`].
@@ -169,13 +169,15 @@ impl ControllerTask {
 
     /// Returns the commands that wait for the next entry.
     async fn decide(&mut self, term: u64, waiting: VecDeque<PendingCommand>) -> VecDeque<PendingCommand> {
-        let (image, announces) = (self.images.images.load_full(), self.announced != Some(term));
+        let image = self.images.images.load_full();
+        let announced = self.announced.filter(|(announced, _)| *announced == term);
+        let term_age = announced.map(|(_, at)| at.elapsed());
         let env = self.env.clone();
-        let decide = move || DecidedBatch::new(&mut env.lock(), image, term, announces, waiting);
+        let decide = move || DecidedBatch::new(&mut env.lock(), image, term, term_age, waiting);
         let Some(batch) = self.quorum.compute(decide).await else { return VecDeque::new() };
         let outcome = commit(&self.quorum, term, batch.base_index, batch.entry).await;
         if outcome.is_ok() {
-            self.announced = Some(term);
+            self.announced = announced.or(Some((term, Instant::now())));
             UNCLEAN_ELECTIONS.fetch_add(batch.unclean_elections as u64, Ordering::Relaxed);
         }
         self.is_outcome_unknown = outcome == Err(ErrorCode::RequestTimedOut);
@@ -226,16 +228,17 @@ struct DecidedBatch {
 
 impl DecidedBatch {
     /// A decision that does not fit after others waits for the next entry. It is refused only if it does not fit there
-    /// either.
+    /// either. `term_age` is `None` until this node has announced its election.
     fn new(
         env: &mut ControllerEnv,
         image: Arc<MetadataImage>,
         term: u64,
-        announces: bool,
+        term_age: Option<Duration>,
         mut left: VecDeque<PendingCommand>,
     ) -> DecidedBatch {
         let (mut batch, mut decided) = (DecisionBatch::new(image.clone(), term), Vec::new());
-        if announces {
+        batch.term_age = term_age.unwrap_or_default();
+        if term_age.is_none() {
             batch.announce(env.node);
         }
         if needs_lift(&image) {

@@ -9,6 +9,7 @@ use common::types::{BrokerId, TopicPartition, Uuid};
 use config::BrokerConfig;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use thiserror::Error;
 
 /// Bytes of changes after which a batch takes no more commands, so that entries stay far below the quorum's limit.
@@ -30,6 +31,8 @@ pub(super) struct DecisionBatch {
     entry: MetadataEntry,
     /// Encoded size of the changes.
     bytes: usize,
+    /// See [`Inputs::term_age`].
+    pub term_age: Duration,
 }
 
 impl DecisionBatch {
@@ -37,7 +40,7 @@ impl DecisionBatch {
     pub fn new(image: Arc<MetadataImage>, term: u64) -> DecisionBatch {
         let scratch = MetadataImage::clone(&image);
         let entry = MetadataEntry { term, predecessor: scratch.last_entry, changes: Vec::new() };
-        DecisionBatch { scratch, entry, bytes: 0 }
+        DecisionBatch { scratch, entry, bytes: 0, term_age: Duration::MAX }
     }
 
     /// Records that `node` is the active controller from now on.
@@ -64,6 +67,7 @@ impl DecisionBatch {
             now: env.clock.now(),
             expiry_time: env.clock.for_expiry(env.clock.now()).wall,
             index: self.entry.predecessor + 1,
+            term_age: self.term_age,
             seed: (env.fresh_id)().as_u64_pair().1,
             fresh_id: &mut *env.fresh_id,
             policy: &env.policy,

@@ -17,7 +17,15 @@ const SMALL: usize = 200;
 fn apply<C: Command>(image: &mut MetadataImage, command: &C, policy: &Policy) {
     let (now, fresh_id) = (Now::default(), &mut Uuid::new_v4);
     let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(image.topics.partition_count());
-    let mut inputs = Inputs { now, expiry_time: now.wall, index: 1, seed, fresh_id, policy };
+    let mut inputs = Inputs {
+        term_age: std::time::Duration::MAX,
+        now,
+        expiry_time: now.wall,
+        index: 1,
+        seed,
+        fresh_id,
+        policy,
+    };
     let (changes, _) = command.decide(image, &mut inputs).unwrap();
     assert!(!changes.is_empty());
     image.apply_all(&changes).unwrap();

@@ -51,7 +51,7 @@ use transport::messages;
 use transport::tls::{Output, Stream, StreamInput};
 use transport::wire::deadline;
 use transport::wire::frame_input::FrameInput;
-use transport::wire::header::{HeaderError, PEER_KEYS, is_quorum_api};
+use transport::wire::header::{COMMAND_CLIENT_ID, HeaderError, PEER_KEYS, is_quorum_api};
 use transport::wire::node_identity::NodeIdentity;
 use transport::wire::response_stream::StreamHandler;
 use transport::wire::{ClientInfo, Outgoing, RequestFrame, RequestHeader};
@@ -81,6 +81,9 @@ const OTHER_READS: [i16; 6] = [
     messages::DescribeProducersRequest::KEY,
     messages::DescribeTopicPartitionsRequest::KEY,
 ];
+
+const RECORD_APIS: [i16; 3] =
+    [ApiKey::Produce as i16, messages::FetchRequest::KEY, messages::ShareFetchRequest::KEY];
 
 /// Serves a connection until it closes. Dropping the slot then frees its place under the connection limits.
 pub(super) fn run(
@@ -115,6 +118,15 @@ pub(super) fn run(
             other => other,
         };
         log_close(&shared, peer.remote, &peer.listener, &reason);
+    }
+}
+
+/// Whether the sender follows leaders or coordinators. Nodes send no client id.
+fn is_of_client(header: &RequestHeader) -> bool {
+    match header.client_id.as_deref() {
+        None => false,
+        Some(COMMAND_CLIENT_ID) => RECORD_APIS.contains(&header.api_key),
+        Some(_) => true,
     }
 }
 
@@ -334,6 +346,9 @@ impl Connection {
             frame.following.push(RequestFrame::read(bytes, received)?);
         }
         self.peer.traffic.received(1 + frame.following.len(), size, frame.header.client_id.as_deref());
+        if is_of_client(&frame.header) {
+            self.slot.control.mark_as_client();
+        }
         if self.pending_login.is_none() {
             self.idle.last_active = received;
         }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::future::poll_fn;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
@@ -28,12 +28,18 @@ pub(super) enum ShutdownPhase {
 pub(super) struct ConnectionControl {
     phase: AtomicU8,
     task: AtomicWaker,
+    /// See [`ConnectionRegistry::close_clients`].
+    is_of_client: AtomicBool,
 }
 
 impl ConnectionControl {
     /// Closes the connection at once.
     pub fn close(&self) {
         self.advance(ShutdownPhase::Closing);
+    }
+
+    pub fn mark_as_client(&self) {
+        self.is_of_client.store(true, Ordering::Relaxed);
     }
 
     fn advance(&self, phase: ShutdownPhase) {
@@ -148,6 +154,13 @@ impl ConnectionRegistry {
     /// Closes the present connections, and accepts further ones.
     pub fn close_all(&self) {
         self.table.lock().controls.values().for_each(|control| control.close());
+    }
+
+    /// Closes the connections of clients that then look for their leaders and coordinators anew.
+    pub fn close_clients(&self) {
+        let table = self.table.lock();
+        let clients = table.controls.values().filter(|control| control.is_of_client.load(Ordering::Relaxed));
+        clients.for_each(|control| control.close());
     }
 
     /// Waits until all connections are closed.

@@ -160,6 +160,13 @@ impl Server {
         move || registry.close_all()
     }
 
+    /// The same for the connections of Kafka clients. Nodes keep theirs, and so do `drave` commands that neither
+    /// produce nor consume.
+    pub fn client_disconnector(&self) -> impl Fn() + Send + use<> {
+        let registry = self.shared.registry.clone();
+        move || registry.close_clients()
+    }
+
     /// Closes the listeners, gives connections up to `grace` to answer the requests that they have read, and closes
     /// them.
     pub async fn stop(&self, grace: Duration) {

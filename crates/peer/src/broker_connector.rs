@@ -3,7 +3,7 @@
 use super::addressee::{Addressee, Addressees};
 use super::console_user::{ConsoleUser, introduce};
 use super::fetch_connection::FetchConnection;
-use super::peer_client::{PROBE, PeerClient, PeerUnreachable};
+use super::peer_client::{PeerClient, PeerUnreachable};
 use common::types::BrokerId;
 use config::HostPort;
 use metadata::Metadata;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use storage::sync::Mutex;
 use transport::dialer::{Dialed, Dialer};
+use transport::wire::replica_fetch::{self, ReplicaFetchRequest, ReplicaFetchResponse};
 
 /// Connects to other brokers at their listeners for brokers.
 pub struct BrokerConnector {
@@ -46,10 +47,23 @@ impl BrokerConnector {
         Some(FetchConnection::new(self.address(to)?, self.dialer.clone()).meant_for(self.addressee(to)))
     }
 
-    /// The reason why a fetcher could not reach a registered broker now, if any. The request needs no disk.
-    pub async fn probe(&self, to: BrokerId, timeout: Duration) -> Option<PeerUnreachable> {
-        let (key, version, body) = PROBE;
-        self.fetch_connection(to)?.call(key, version, body, timeout, &|| ()).await.err()
+    /// Whether a broker would serve the fetches of the broker `me`, if it led a partition.
+    pub async fn try_fetch(
+        &self,
+        me: BrokerId,
+        to: BrokerId,
+        timeout: Duration,
+    ) -> Result<(), PeerUnreachable> {
+        let (Some(address), Some(mut connection)) = (self.address(to), self.fetch_connection(to)) else {
+            return Err(PeerUnreachable::unsent(&format!("broker {to}"), "it is not registered"));
+        };
+        let request = ReplicaFetchRequest::trial(me.0).encode();
+        let response =
+            connection.call(replica_fetch::KEY, replica_fetch::VERSION, &request, timeout, &|| ()).await?;
+        if ReplicaFetchResponse::decode(response).is_none_or(|response| response.is_refusal()) {
+            return Err(PeerUnreachable::unsent(&address, "it refuses the fetches of this node"));
+        }
+        Ok(())
     }
 
     /// A new connection on which a broker serves the requests of a user of the console.

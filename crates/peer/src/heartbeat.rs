@@ -25,9 +25,11 @@ const REQUEST_INTERVAL: Duration = Duration::from_millis(900);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a heartbeat, unless the interval is longer. It has to exceed the round trip between distant nodes.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// A broker without a request of the leader for this time sends no more heartbeats, and is fenced. It gets no metadata,
-/// so it would neither open new partitions nor accept followers that have restarted.
-const MAX_SILENCE: Duration = Duration::from_secs(5);
+/// A broker that gets no metadata for this time sends no more heartbeats, and is fenced. Without metadata,
+/// it would neither open new partitions nor accept followers that have restarted.
+pub(super) const MAX_SILENCE: Duration = Duration::from_secs(5);
+/// So long before its heartbeats stop for that reason, a broker no longer counts on its roles.
+const NOTICE: Duration = Duration::from_secs(1);
 /// An accepted heartbeat proves for this time that the broker keeps its roles. A longer interval than
 /// [`REQUEST_INTERVAL`], and two round trips, come on top.
 const PROOF_TIME: Duration = Duration::from_millis(1750);
@@ -87,7 +89,7 @@ impl HeartbeatSender {
             };
             let interval = if is_leader { self.interval.max(OWN_INTERVAL) } else { self.interval };
             let sent_at = Instant::now();
-            let is_cut = feed.is_cut(leader, self.quorum.silence());
+            let is_cut = feed.is_cut(leader, self.quorum.time_without_entries());
             self.note_suspension(is_cut);
             let is_accepted = tokio::select! {
                 is_accepted = async { !is_cut && self.send().await } => is_accepted,
@@ -175,7 +177,9 @@ impl HeartbeatSender {
         let round_trip = leader.map_or(Duration::ZERO, |leader| self.quorum.round_trip(leader));
         let limit = PROOF_TIME + self.interval.saturating_sub(REQUEST_INTERVAL) + round_trip * 2;
         let is_accepted = self.accepted.borrow().is_some_and(|sent_at| sent_at.elapsed() < limit);
-        is_accepted && self.quorum.silence() < limit
+        is_accepted
+            && self.quorum.silence() < limit
+            && self.quorum.time_without_entries() < MAX_SILENCE - NOTICE
     }
 
     /// No other node checks the broker of the active controller. As the last one it stays, so that administrators can
@@ -231,7 +235,7 @@ impl MetadataFeed {
         MetadataFeed { leader, since: Instant::now() }
     }
 
-    /// `silence` is the time since the last request of another leader, or zero while this node leads. It counts only
+    /// `silence` is the time without metadata from another leader, or zero while this node leads. It counts only
     /// from the last change of the leader.
     fn is_cut(&mut self, leader: Option<u64>, silence: Duration) -> bool {
         if silence.is_zero() || leader.is_some() && leader != self.leader {

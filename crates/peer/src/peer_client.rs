@@ -33,7 +33,7 @@ const FIRST_VALIDITY: Duration = Duration::from_secs(1);
 /// The time for which this node extrapolates the other node's age of a connection. Their clocks drift apart.
 const AGE_LIFETIME: Duration = Duration::from_secs(600);
 /// The key, version and body of an ApiVersions request, which all listeners of all releases serve.
-pub(super) const PROBE: (i16, i16, &[u8]) = (18, 3, b"\x06drave\x06probe\0");
+const PROBE: (i16, i16, &[u8]) = (18, 3, b"\x06drave\x06probe\0");
 /// Bytes of the largest accepted response.
 const MAX_RESPONSE: usize = 256 << 20;
 /// Bytes of the first read of a response. That to a heartbeat takes one system call.

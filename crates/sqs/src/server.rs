@@ -189,7 +189,7 @@ impl Connection<'_> {
             if action.as_ref().is_ok_and(|it| it.has_messages()) { MAX_BODY_BYTES } else { SMALL_BODY_BYTES };
         let body = timeout(BODY_TIMEOUT, server.read_body(body, limit, &mut charge)).await;
         let (action, body) = (action?, body.map_err(|_| incomplete_body())??);
-        let why = "this broker is starting, or the controller cannot reach it: retry, or use another broker";
+        let why = "this broker is starting, or the controller refuses it: retry, or use another broker";
         let broker = timeout(START_TIMEOUT, server.serving_broker())
             .await
             .map_err(|_| SqsCode::ServiceUnavailable.because(why))?;

@@ -37,6 +37,8 @@ struct State {
     loss: u32,
     /// Bytes per second of a connection.
     bandwidth: u32,
+    /// Messages with more than 1,400 bytes from or to this member are lost.
+    small_mtu: Option<u64>,
     /// The shortest time for a message.
     latency: Duration,
     /// The members that accept keep-alives, and the number sent so far.
@@ -63,6 +65,7 @@ impl Net {
             rng: Rng::new(seed),
             loss,
             bandwidth: u32::MAX,
+            small_mtu: None,
             latency: Duration::ZERO,
             accepting: vec![],
             keep_alives: 0,
@@ -97,6 +100,10 @@ impl Net {
         self.state.lock().unwrap().bandwidth = bandwidth;
     }
 
+    pub fn lose_large_messages(&self, node: u64) {
+        self.state.lock().unwrap().small_mtu = Some(node);
+    }
+
     pub fn set_latency(&self, latency: Duration) {
         self.state.lock().unwrap().latency = latency;
     }
@@ -123,12 +130,14 @@ impl Net {
         state.cuts.clear();
         state.blocked.clear();
         state.loss = 0;
+        state.small_mtu = None;
     }
 
     /// The time that a message takes; `None` if it is lost.
     fn delay(&self, from: u64, to: u64, message: &Bytes) -> Option<Duration> {
-        let State { cuts, rng, loss, bandwidth, latency, .. } = &mut *self.state.lock().unwrap();
-        let lost = cuts.contains(&(from, to)) || (*loss > 0 && rng.one_in(*loss));
+        let State { cuts, rng, loss, bandwidth, latency, small_mtu, .. } = &mut *self.state.lock().unwrap();
+        let is_too_large = message.len() > 1_400 && small_mtu.is_some_and(|id| id == from || id == to);
+        let lost = is_too_large || cuts.contains(&(from, to)) || (*loss > 0 && rng.one_in(*loss));
         let sent = Duration::from_millis(message.len() as u64 * 1000 / u64::from(*bandwidth));
         (!lost).then(|| *latency + sent + Duration::from_millis(rng.below(10) as u64))
     }

@@ -3,6 +3,7 @@
 use super::session::{PartitionKey, TopicKey};
 use crate::api::context::Context;
 use crate::api::local_topic::LocalTopic;
+use crate::api::redirection;
 use common::types::{BrokerEpoch, BrokerId, ErrorCode};
 use metadata::MetadataImage;
 use metadata::change::Operation;
@@ -57,7 +58,9 @@ impl ReplicaLookup {
         self.last.take_if(|(last, _)| last != key);
         let find = || topic(cx, &self.image, key, reader).map(|topic| LocalTopic::new(cx, topic));
         let (_, found) = self.last.get_or_insert_with(|| (key.clone(), find()));
-        found.as_ref().map_err(|code| *code)?.replica(cx, *partition)
+        let replica = found.as_ref().map_err(|code| *code)?.replica(cx, *partition)?;
+        redirection::check_read(cx, &replica)?;
+        Ok(replica)
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::api::authorizer::Resource;
 use crate::api::context::{BrokerContext, Context};
 use crate::api::metadata::leaders_elected;
+use crate::api::redirection::{REDIRECTED, is_redirected};
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled, auto_create};
 use common::types::{ErrorCode, SharePartitionKey};
@@ -48,16 +49,12 @@ impl Api for FindCoordinatorRequest {
             let topic = MetadataRequestTopic::default().with_name(Some(TopicName(text(topic))));
             leaders_elected(&cx, Some(&[topic])).await;
         }
-        let response = FindCoordinatorResponse::default();
-        if cx.version() >= BATCH_SINCE {
-            let keys = first_of_each(self.coordinator_keys, StrBytes::clone);
-            let coordinators = keys.iter().map(|key| coordinator(key, find(&cx, self.key_type, key)));
-            return Ok(ApiReply::Now(response.with_coordinators(coordinators.collect())));
+        let response = answer(&cx, self);
+        let mut codes = response.coordinators.iter().map(|it| it.error_code).chain([response.error_code]);
+        if is_redirected(&cx) && codes.any(|code| code == ErrorCode::CoordinatorNotAvailable.code()) {
+            return Ok(ApiReply::Last(response, REDIRECTED));
         }
-        Ok(ApiReply::Now(match find(&cx, self.key_type, &self.key) {
-            Ok(found) => response.with_node_id(found.node).with_host(found.host).with_port(found.port),
-            Err(error) => Self::refuse(error.code).with_error_message(Some(text(error.message))),
-        }))
+        Ok(ApiReply::Now(response))
     }
 
     fn refuse(code: ErrorCode) -> FindCoordinatorResponse {
@@ -65,6 +62,21 @@ impl Api for FindCoordinatorRequest {
             .with_error_code(code.code())
             .with_node_id(BrokerId(-1))
             .with_port(-1)
+    }
+}
+
+fn answer(cx: &Context, request: FindCoordinatorRequest) -> FindCoordinatorResponse {
+    let response = FindCoordinatorResponse::default();
+    if cx.version() >= BATCH_SINCE {
+        let keys = first_of_each(request.coordinator_keys, StrBytes::clone);
+        let coordinators = keys.iter().map(|key| coordinator(key, find(cx, request.key_type, key)));
+        return response.with_coordinators(coordinators.collect());
+    }
+    match find(cx, request.key_type, &request.key) {
+        Ok(found) => response.with_node_id(found.node).with_host(found.host).with_port(found.port),
+        Err(error) => {
+            FindCoordinatorRequest::refuse(error.code).with_error_message(Some(text(error.message)))
+        }
     }
 }
 
@@ -130,6 +142,9 @@ fn topic_of(cx: &Context, key_type: i8) -> Result<&'static str, LookupError> {
 fn address(cx: &Context, topic: &str, key: &str) -> Option<CoordinatorAddress> {
     let image = cx.image();
     let coordinator = image.topics.coordinator_of(topic, key)?;
+    if coordinator == cx.node.id && is_redirected(cx) {
+        return None;
+    }
     let leader = image.brokers.get(coordinator).filter(|leader| !leader.fenced)?;
     let listener = leader.listener(&cx.peer.listener)?;
     let host = text(listener.host.clone());

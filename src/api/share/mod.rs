@@ -10,6 +10,7 @@ use super::context::Context;
 use super::fetch::session::TopicKey;
 use super::leaders::CurrentLeaders;
 use super::local_topic::LocalTopic;
+use super::redirection;
 use common::audit::{AuditOutcome, PendingChange};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid};
 use kafka_protocol::protocol::StrBytes;
@@ -73,6 +74,7 @@ fn continue_session(
 fn led_replica(cx: &Context, topic: &LocalTopic, partition: i32) -> Result<Arc<Replica>, ErrorCode> {
     let led = topic.replica(cx, partition).and_then(|replica| {
         replica.check_leader(LeaderEpoch::NONE)?;
+        redirection::check_read(cx, &replica)?;
         Ok(replica)
     });
     led.map_err(

@@ -5,6 +5,7 @@ mod cluster;
 mod conflicts;
 mod leaderships;
 mod nearest;
+mod redirection;
 mod restored_disks;
 mod throttle;
 mod unreachable;

@@ -1,61 +1,13 @@
 //! A leader whose port for brokers is closed, while it still reaches the controller and serves clients.
 
 use crate::fixtures::admin::place;
+use crate::fixtures::firewall::Firewall;
 use crate::fixtures::user::User;
 use crate::support::cluster::{BOTH, BROKER, Cluster, DEFAULT_LAG};
 use crate::support::process::{poll, wait_until};
 use crate::support::wire::{Wire, batch};
-use std::io;
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
-use std::thread::spawn;
 
 const TOPIC: &str = "orders";
-
-/// Forwards connections to a listener while it is open.
-struct Firewall {
-    address: String,
-    /// The accepted connections. `None` while it is closed.
-    connections: Arc<Mutex<Option<Vec<TcpStream>>>>,
-}
-
-impl Firewall {
-    fn before(server: String) -> Firewall {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap().to_string();
-        let connections = Arc::new(Mutex::new(Some(vec![])));
-        let accepted = connections.clone();
-        spawn(move || {
-            for client in listener.incoming().flatten() {
-                if let Some(open) = &mut *accepted.lock().unwrap()
-                    && let Ok(server) = TcpStream::connect(&server)
-                {
-                    forward(&client, &server);
-                    forward(&server, &client);
-                    open.push(client);
-                }
-            }
-        });
-        Firewall { address, connections }
-    }
-
-    fn close(&self) {
-        let open = self.connections.lock().unwrap().take();
-        open.into_iter().flatten().for_each(|client| _ = client.shutdown(Shutdown::Both));
-    }
-
-    fn open(&self) {
-        *self.connections.lock().unwrap() = Some(vec![]);
-    }
-}
-
-fn forward(from: &TcpStream, to: &TcpStream) {
-    let (mut from, mut to) = (from.try_clone().unwrap(), to.try_clone().unwrap());
-    spawn(move || {
-        let _ = io::copy(&mut from, &mut to);
-        to.shutdown(Shutdown::Both)
-    });
-}
 
 /// Three nodes that reach each other through a firewall for each. They are not started yet.
 fn cluster_with_firewalls(roles: [&str; 3]) -> (Cluster, [Firewall; 3]) {

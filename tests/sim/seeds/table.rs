@@ -61,6 +61,7 @@ seeds! {
         controllers: seed_0, seed_1;
         firewall: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5;
         deaf_controller: seed_0, seed_1, seed_2, seed_3, seed_5, seed_9;
+        cuts: seed_79;
         lost_vote: seed_0, seed_1;
         in_doubt: seed_0, seed_1;
         lost_rack: seed_0, seed_1;

@@ -1,7 +1,7 @@
 //! Changes of the ISR by partition leaders (KIP-497, KIP-903).
 
 use super::draft::Draft;
-use super::failed_links::successor;
+use super::failed_links::{awaits_reports, successor};
 use super::isr_policy::DefaultIsrPolicy;
 use super::leadership::{changed, settle};
 use super::replicas::Directories;
@@ -11,6 +11,7 @@ use crate::image::{BrokerRegistration, PartitionImage};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, PartitionEpoch, Uuid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Changes the ISRs of partitions that `broker` leads. Each partition has its own result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,7 +43,8 @@ impl Command for AlterPartition {
         let mut draft = Draft::new(image);
         let defaults = DefaultIsrPolicy::new(image, inputs.policy);
         let mut directories = Directories::new(image);
-        let mut alter = |proposal| self.alter(proposal, &mut draft, &defaults, &mut directories);
+        let mut alter =
+            |proposal| self.alter(proposal, &mut draft, &defaults, &mut directories, inputs.term_age);
         let answers = self.partitions.iter().map(&mut alter).collect();
         Ok((draft.into_changes(), answers))
     }
@@ -55,6 +57,7 @@ impl AlterPartition {
         draft: &mut Draft,
         defaults: &DefaultIsrPolicy,
         directories: &mut Directories,
+        term_age: Duration,
     ) -> Result<PartitionEpoch, ErrorCode> {
         let image = draft.image();
         let topic = image.topics.by_id(proposal.topic).ok_or(ErrorCode::UnknownTopicId)?;
@@ -65,6 +68,9 @@ impl AlterPartition {
         let policy = defaults.for_topic(image, &topic.name);
         let requested = match successor(before, &isr, &policy) {
             Some(next) => PartitionImage { leader: Some(next), ..PartitionImage::clone(before) },
+            None if awaits_reports(before, &isr, &policy, term_age) => {
+                return Err(ErrorCode::OperationNotAttempted);
+            }
             None => PartitionImage { isr: isr.clone(), ..PartitionImage::clone(before) },
         };
         let settled = settle(before, requested, &policy, directories);

@@ -93,6 +93,7 @@ use common::types::{BrokerEpoch, BrokerId, ErrorCode, Now, Uuid, Wall};
 use config::BrokerConfig;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// The identity of a command in messages between nodes.
 pub trait CommandKind {
@@ -118,6 +119,8 @@ pub struct Inputs<'a> {
     pub expiry_time: Wall,
     /// The lowest possible index of the entry with the changes. Higher than that of every earlier entry with an effect.
     pub index: u64,
+    /// For how long this node has been the active controller.
+    pub term_age: Duration,
     /// The starting point for placing replicas among equal brokers.
     pub seed: u64,
     /// Generates ids that were never used before.

@@ -253,6 +253,7 @@ mod tests {
     fn submit<C: Command>(image: &mut MetadataImage, command: C) -> C::Answer {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
         let mut inputs = Inputs {
+            term_age: std::time::Duration::MAX,
             now: Now::default(),
             expiry_time: Now::default().wall,
             index: 1,

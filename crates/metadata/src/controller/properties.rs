@@ -82,7 +82,15 @@ impl Cluster {
         let index = predecessor + 1;
         let seed = predecessor;
         let policy = &self.policy;
-        let mut inputs = Inputs { now, expiry_time: now.wall, index, seed, fresh_id: &mut fresh_id, policy };
+        let mut inputs = Inputs {
+            term_age: std::time::Duration::MAX,
+            now,
+            expiry_time: now.wall,
+            index,
+            seed,
+            fresh_id: &mut fresh_id,
+            policy,
+        };
         let decision = command.decide(&self.image, &mut inputs);
         self.ids_generated = ids_generated;
         if let Ok((changes, _)) = decision {

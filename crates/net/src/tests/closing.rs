@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::BufMut;
+use kafka_protocol::messages::ApiKey;
 use tokio::io::AsyncWriteExt;
 
 use super::service::{
@@ -41,6 +42,31 @@ async fn malformed_frames_close_only_their_connection() {
         client.send(bytes).await;
         tokio::time::timeout(hang_limit(), client.closed()).await.expect(what);
         assert!(in_time(bystander.call(1, b"n")).await.is_some(), "{what}");
+    }
+}
+
+#[tokio::test]
+async fn a_redirection_closes_the_connections_of_clients_but_not_of_nodes_or_other_commands() {
+    let (server, address) = serve(settings(), &TestService::default());
+    let connect = async |key: ApiKey, client_id: &str| {
+        let mut frame = request(1, &[client_id.as_bytes(), b"n"].concat());
+        frame[4..6].copy_from_slice(&(key as i16).to_be_bytes());
+        frame[12..14].copy_from_slice(&(client_id.len() as i16).to_be_bytes());
+        let mut client = Client::connect(address).await;
+        client.send(&frame).await;
+        in_time(client.reply()).await.unwrap();
+        client
+    };
+    let mut node = Client::connect(address).await;
+    in_time(node.call(1, b"n")).await.unwrap();
+    let command = connect(ApiKey::Metadata, "drave").await;
+    let clients = [connect(ApiKey::Metadata, "app").await, connect(ApiKey::Produce, "drave").await];
+    server.client_disconnector()();
+    for mut client in clients {
+        in_time(client.closed()).await;
+    }
+    for mut kept in [node, command] {
+        assert!(in_time(kept.call(2, b"n")).await.is_some());
     }
 }
 

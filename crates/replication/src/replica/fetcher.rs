@@ -18,6 +18,7 @@ mod stream;
 mod transfer;
 
 use super::backoff::Backoff;
+use super::failing_fetches::Failure;
 use super::fetchers::{FetcherContext, FetcherSlot};
 use super::leader_connection::{LeaderConnection, LeaderConnections, ProgressReporter};
 use crate::partition::backlog_meter::BacklogMeter;
@@ -34,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 use storage::disk::DiskShare;
+use storage::sync::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use transfer::{InterruptedBy, Transfer};
@@ -85,6 +87,8 @@ pub(super) struct Fetcher<L: LeaderConnections> {
     checkpoint: Option<seam::BlockingHandle<()>>,
     /// The leader has answered the last request.
     is_reachable: bool,
+    /// Set from a failed or refused attempt until a response arrives, or begins to.
+    failure: Mutex<Option<Arc<Failure>>>,
     backoff: Backoff,
     refusal_warning: RepeatedWarning,
     /// The last request was interrupted for a new partition.
@@ -143,6 +147,7 @@ impl<L: LeaderConnections> Fetcher<L> {
             response_grace: RESPONSE_GRACE,
             checkpoint: None,
             is_reachable: true,
+            failure: Mutex::default(),
             backoff,
             refusal_warning: RepeatedWarning::default(),
             was_interrupted: false,
@@ -199,6 +204,7 @@ impl<L: LeaderConnections> Fetcher<L> {
     fn disconnect(&mut self) {
         self.connection = None;
         self.session.reset();
+        self.end_failure();
     }
 
     fn apply(&mut self, command: FetcherCommand) {
@@ -337,7 +343,10 @@ impl<L: LeaderConnections> Fetcher<L> {
         let connection = self.connection.take().or_else(|| self.context.leaders.connect(self.leader));
         let Some(mut connection) = connection else { return self.failed() };
         let transfer = Transfer::default();
-        let report = || (self.reporter)(self.context.progress(&self.session, &self.partitions, &transfer));
+        let report = || {
+            *self.failure.lock() = None;
+            (self.reporter)(self.context.progress(&self.session, &self.partitions, &transfer))
+        };
         let timeout = max_wait + self.response_grace;
         let call = async {
             connection.open(MAX_RESPONSE_GRACE).await.then_some(())?;
@@ -358,6 +367,11 @@ impl<L: LeaderConnections> Fetcher<L> {
             Some(response) => {
                 self.connection = Some(connection);
                 self.set_reachable(true);
+                if response.is_refusal() {
+                    self.note_failure()
+                } else {
+                    self.end_failure()
+                }
                 Some(response)
             }
             None => {
@@ -376,13 +390,21 @@ impl<L: LeaderConnections> Fetcher<L> {
 
     fn set_reachable(&mut self, is_reachable: bool) {
         if !is_reachable {
-            self.context.contact.request_probe(self.leader);
+            self.note_failure();
         }
         match (std::mem::replace(&mut self.is_reachable, is_reachable), is_reachable) {
             (true, false) => self.context.contact.set_unreachable(self.leader),
             (false, true) => self.context.contact.set_reachable(self.leader),
             _ => {}
         }
+    }
+
+    fn note_failure(&self) {
+        self.failure.lock().get_or_insert_with(|| self.context.contact.fetches.begin(self.leader));
+    }
+
+    fn end_failure(&self) {
+        *self.failure.lock() = None;
     }
 
     fn failed(&mut self) -> Option<ReplicaFetchResponse> {

@@ -4,6 +4,7 @@
 //! Clients that lose their leader ask for the new one at once, before the controller has elected it. If the response
 //! names the old leader again, most of them stay with it for a second.
 
+use super::FailingFetches;
 use common::types::BrokerId;
 use metadata::image::Brokers;
 use peer::LateBrokers;
@@ -25,9 +26,7 @@ pub struct LeaderReachability {
     unreachable: Mutex<HashMap<BrokerId, Instant>>,
     fenced: Mutex<HashMap<BrokerId, Instant>>,
     reachable_again: Notify,
-    /// Leaders of the fetches that have failed since the last probes.
-    to_probe: Mutex<BTreeSet<BrokerId>>,
-    probe_requested: Notify,
+    pub fetches: FailingFetches,
     pub late: LateBrokers,
 }
 
@@ -40,21 +39,6 @@ impl LeaderReachability {
     pub(crate) fn set_reachable(&self, leader: BrokerId) {
         self.unreachable.lock().remove(&leader);
         self.reachable_again.notify_waiters();
-    }
-
-    /// A fetch has failed. Only a probe can tell a failed link from a leader whose disk is slow.
-    pub(crate) fn request_probe(&self, leader: BrokerId) {
-        self.to_probe.lock().insert(leader);
-        self.probe_requested.notify_one();
-    }
-
-    /// Waits until [`LeaderReachability::take_probe_requests`] may return a leader. For one task only.
-    pub async fn probe_requested(&self) {
-        self.probe_requested.notified().await;
-    }
-
-    pub fn take_probe_requests(&self) -> BTreeSet<BrokerId> {
-        std::mem::take(&mut self.to_probe.lock())
     }
 
     /// Waits until [`LeaderReachability::suspected`] may have changed after this call.

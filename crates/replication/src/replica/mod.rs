@@ -9,6 +9,7 @@
 //! ```
 
 mod backoff;
+mod failing_fetches;
 mod fetcher;
 mod fetchers;
 mod isr;
@@ -20,6 +21,7 @@ mod stalled_leaders;
 #[cfg(test)]
 mod tests;
 
+pub use failing_fetches::FailingFetches;
 pub use fetchers::{FetcherContext, Fetchers};
 pub use isr::{AlterIsr, IsrManager, IsrProposals, IsrResponse, ProposalReceiver};
 pub use leader_reachability::LeaderReachability;

@@ -2,7 +2,7 @@
 
 use super::fetch_response::STREAM_TAG;
 use bytes::{Bytes, BytesMut};
-use common::types::{Offset, TopicPartition};
+use common::types::{ErrorCode, Offset, TopicPartition, Uuid};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::fetch_request::{
     FetchPartition, FetchRequest, FetchTopic, ForgottenTopic, ReplicaState,
@@ -13,6 +13,9 @@ use kafka_protocol::protocol::{Decodable, Encodable};
 pub const KEY: i16 = ApiKey::Fetch as i16;
 /// Has broker epochs and diverging epochs.
 pub const VERSION: i16 = 17;
+
+/// A trial and its response then take more than a jumbo frame each.
+const TRIAL_PARTITIONS: i32 = 512;
 
 /// A Fetch request of a follower.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,6 +67,20 @@ pub struct ReplicaFetchPartition {
 }
 
 impl ReplicaFetchRequest {
+    /// A request without effect that needs full packets in both directions. It names a topic that cannot exist.
+    pub fn trial(replica: i32) -> ReplicaFetchRequest {
+        let target =
+            ReplicaFetchTarget { leader_epoch: -1, offset: 0, last_epoch: -1, log_start: 0, max_bytes: 0 };
+        let wanted = |partition| (TopicPartition { topic: Uuid::from_u128(2), partition }, target);
+        ReplicaFetchRequest {
+            replica,
+            broker_epoch: -1,
+            session_epoch: -1,
+            wanted: (0..TRIAL_PARTITIONS).map(wanted).collect(),
+            ..ReplicaFetchRequest::default()
+        }
+    }
+
     /// Encodes the request body.
     pub fn encode(&self) -> Bytes {
         let state = ReplicaState::default().with_replica_id(self.replica.into());
@@ -115,6 +132,12 @@ fn partition(index: i32, wanted: &ReplicaFetchTarget) -> FetchPartition {
 }
 
 impl ReplicaFetchResponse {
+    /// Whether the leader has rejected the whole request, or does not take its sender for a broker.
+    pub fn is_refusal(&self) -> bool {
+        let denied = ErrorCode::TopicAuthorizationFailed.code();
+        self.error != 0 || self.partitions.first().is_some_and(|(_, partition)| partition.error == denied)
+    }
+
     /// Decodes a response body. Records are slices of it. Returns `None` if the body is malformed.
     pub fn decode(mut body: Bytes) -> Option<ReplicaFetchResponse> {
         let response = FetchResponse::decode(&mut body, VERSION).ok()?;

@@ -13,6 +13,7 @@ use crate::features;
 use crate::image::{MetadataPosition, TopicImage};
 use common::types::{Now, Uuid};
 use config::{BrokerConfig, HostEnvironment, Layers};
+use std::time::Duration;
 
 /// The cluster of one scenario file. It starts with the `drave.version` of a new cluster, and no other feature.
 #[derive(Clone)]
@@ -20,6 +21,7 @@ pub struct World {
     pub image: MetadataImage,
     policy: Policy,
     seed: u64,
+    term_age: Duration,
     ids_generated: u128,
     pub incarnations: u128,
 }
@@ -31,7 +33,7 @@ impl Default for World {
         let initial = features::initial_levels().into_iter().find(|(name, _)| *name == DRAVE_VERSION);
         let (name, level) = initial.expect("a level of drave.version");
         image.apply_all(&[Change::feature_level(name, level)]).expect("a valid change");
-        World { image, policy, seed: 0, ids_generated: 0, incarnations: 0 }
+        World { image, policy, seed: 0, term_age: Duration::MAX, ids_generated: 0, incarnations: 0 }
     }
 }
 
@@ -72,6 +74,7 @@ impl World {
             now: Now::default(),
             expiry_time: Now::default().wall,
             index: predecessor + 1,
+            term_age: self.term_age,
             seed: self.seed,
             fresh_id: &mut fresh_id,
             policy: &self.policy,
@@ -103,6 +106,7 @@ impl World {
         match verb {
             "policy" => self.set_policy(rest),
             "seed" => self.seed = rest.parse().expect("a number"),
+            "term-age" => self.term_age = Duration::from_secs(rest.parse().expect("seconds")),
             // Sets a level without the checks of UpdateFeatures.
             "stored-feature" => {
                 let (name, level) = rest.split_once('=').expect("name=level");

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use storage::sync::Mutex;
+use tokio::sync::Notify;
 use tokio::sync::futures::OwnedNotified;
 use tokio::time::{Timeout, timeout};
 
@@ -210,14 +211,15 @@ impl PublishedOffsets {
         self.wait_for(AwaitedOffset::HighWatermark, end, epoch)
     }
 
-    /// The wait of `acks=1` on a leader that may have been replaced: for the commit, or for the `confirmation`.
-    /// Fails if neither comes in time.
+    /// The wait of `acks=1` on a leader that may have been replaced: for the commit, or for the `confirmation`
+    /// if one would help. Fails if neither comes in time.
     pub(in crate::partition) fn wait_for_commit_or(
         self: Arc<Self>,
-        confirmation: OwnedNotified,
+        confirmation: Option<OwnedNotified>,
         (end, epoch): (Offset, LeaderEpoch),
     ) -> OffsetWait {
         let mut wait = self.wait_for_commit(end, epoch).of_producer();
+        let confirmation = confirmation.unwrap_or_else(|| Arc::new(Notify::new()).notified_owned());
         wait.confirmation = Some(Box::pin(timeout(MAX_PROOF_WAIT, confirmation)));
         wait
     }

@@ -224,7 +224,7 @@ async fn a_leader_in_doubt_gives_up_an_acknowledgement_after_two_seconds() {
     let (certainty, now) = (LeaderCertainty::default(), Mono::from_ms(1_000));
     certainty.renew(now);
     let began = tokio::time::Instant::now();
-    let wait = published().wait_for_commit_or(certainty.doubt(now).unwrap(), (10, LeaderEpoch(1)));
+    let wait = published().wait_for_commit_or(certainty.doubt(now), (10, LeaderEpoch(1)));
     assert_eq!((wait.await, began.elapsed().as_secs()), (Err(ErrorCode::NotLeaderOrFollower), 2));
 }
 
@@ -235,8 +235,7 @@ async fn a_leader_in_doubt_acknowledges_after_the_commit_or_a_confirmation_unles
     let outcome_after = |event: &dyn Fn(&PublishedOffsets)| {
         certainty.renew(now);
         let published = published();
-        let mut wait =
-            published.clone().wait_for_commit_or(certainty.doubt(now).unwrap(), (10, LeaderEpoch(1)));
+        let mut wait = published.clone().wait_for_commit_or(certainty.doubt(now), (10, LeaderEpoch(1)));
         assert_eq!((&mut wait).now_or_never(), None);
         event(&published);
         let outcome = wait.now_or_never();

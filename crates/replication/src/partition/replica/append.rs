@@ -181,24 +181,48 @@ impl Replica {
         results
     }
 
-    /// For `acks=1`: makes the acknowledgements wait for the commit if this leader may have been replaced.
+    /// For `acks=1`: makes the acknowledgements wait for the commit if this leader may have been replaced, or may be
+    /// about to be.
     pub fn hold_in_doubt(&self, results: &mut AppendResults, now: Mono) {
         let certainty = &self.guards().certainty;
+        let has_unserved = certainty.has_unserved(now);
         for outcome in results.iter_mut().flatten() {
-            let Some(confirmation) = certainty.doubt(now) else { return };
-            if !self.inner.lock().state.is_followed(certainty.follower_proof(), now) {
+            let doubt = certainty.doubt(now);
+            if doubt.is_none() && !has_unserved {
+                return;
+            }
+            let state = &self.inner.lock().state;
+            // Fetches prove only the past, so they count only where no commit can come.
+            let is_unproven = doubt.is_some() && !state.is_followed(certainty.follower_proof(), now);
+            if is_unproven || state.commits_with_followers() {
+                let confirmation = doubt.filter(|_| !has_unserved);
                 outcome.pending = Some(self.published.clone().wait_for_commit_or(confirmation, outcome.end));
             }
         }
     }
 
-    /// Whether records with `acks=1` would probably be lost, because this leader has been or will be replaced.
-    fn is_deserted(&self, inner: &Inner, now: Mono) -> bool {
-        if inner.state.serves_no_follower() {
-            return true;
-        }
+    /// Whether this replica leads, but neither the controller nor its followers have confirmed that for too long.
+    pub fn may_have_successor(&self, now: Mono) -> bool {
+        self.published_offsets().leads && self.lacks_proof(&self.inner.lock(), now)
+    }
+
+    fn lacks_proof(&self, inner: &Inner, now: Mono) -> bool {
         let max_age = self.guards().certainty.follower_proof();
         !max_age.is_zero() && !inner.state.is_followed(max_age, now)
+    }
+
+    /// Refuses records with `acks=1` that would probably be lost, because this leader has been or will be replaced.
+    fn check_followed(&self, inner: &Inner, now: Mono) -> Result<(), AppendRejected> {
+        if inner.state.serves_no_follower() || self.lacks_proof(inner, now) {
+            let message = Some(DESERTED.into());
+            return Err(AppendRejected { message, ..ErrorCode::NotLeaderOrFollower.into() });
+        }
+        // No check visits an idle partition. Its records are appended, because only they make followers leave the ISR.
+        let certainty = &self.guards().certainty;
+        if inner.state.hears_no_follower(certainty.follower_timeout(), now) {
+            certainty.note_unserved(now);
+        }
+        Ok(())
     }
 
     /// Appends the records of a batch that are new to this FIFO queue, whose ids must be loaded. The outcome is pending
@@ -401,9 +425,8 @@ impl Replica {
         if terms.origin == AppendOrigin::Client && inner.state.has_handed_over() {
             return Err(ErrorCode::NotLeaderOrFollower.into());
         }
-        if terms.acks == Acks::Leader && self.is_deserted(inner, now.mono) {
-            let message = Some(DESERTED.into());
-            return Err(AppendRejected { message, ..ErrorCode::NotLeaderOrFollower.into() });
+        if terms.acks == Acks::Leader {
+            self.check_followed(inner, now.mono)?;
         }
         let (partition, leadership) = ((&**self.topic(), self.id), (epoch, inner.elected));
         self.guards().refused.check_order(

@@ -77,6 +77,9 @@ impl Replica {
             return None;
         }
         let moved = inner.state.isr_tick(now, limits);
+        if inner.state.serves_no_follower() {
+            self.guards().certainty.note_unserved(now);
+        }
         self.publish_moved(&mut inner, moved)
     }
 

@@ -188,6 +188,11 @@ impl FollowerState {
         self.lag(log_end, now).min(now.since(self.progress_at))
     }
 
+    /// The time since it was last caught up, or made progress.
+    pub(super) fn time_unheard(&self, now: Mono) -> Duration {
+        now.since(self.caught_up_at().map_or(self.progress_at, |at| at.max(self.progress_at)))
+    }
+
     pub(super) fn has_progressed_since(&self, time: Mono) -> bool {
         self.progress_at >= time
     }

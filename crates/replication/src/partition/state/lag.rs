@@ -6,8 +6,8 @@
 //! | lags far behind another follower, and `min.insync.replicas` does not need it | [`MAX_SLOWER_TIME`], unless the leader's disk is busy |
 //! | receives records | a lag of [`LagLimits::lag`] |
 //!
-//! The ISR shrinks below `min.insync.replicas` only after [`REPORT_TIME`]. Such an ISR commits no record, and the
-//! leader may be at fault: if a follower has reported by then that it cannot reach it, the controller elects that one.
+//! The ISR shrinks below `min.insync.replicas`, or loses all of several followers, only after [`REPORT_TIME`]. The
+//! leader may be at fault: if its followers have reported their failing fetches by then, the controller elects one.
 
 use super::follower::FollowerState;
 use super::{IsrChange, IsrReason, State, StateUpdate};
@@ -20,7 +20,7 @@ use std::time::Duration;
 const DEFAULT_MAX_LAG: Duration = Duration::from_secs(29);
 /// The time for a follower's next fetch, after the last one has waited at the leader.
 const FETCH_GRACE: Duration = Duration::from_secs(1);
-/// The time for a follower to give up its fetch, to probe the leader, and to report the failure to the controller.
+/// The time for a follower to give up its fetch, to see further ones fail, and to report that to the controller.
 const REPORT_TIME: Duration = Duration::from_millis(6500);
 /// A leader refuses `acks=1` once all its in-sync followers have been silent for this time.
 const MAX_UNSERVED: Duration = Duration::from_secs(2);
@@ -38,7 +38,7 @@ pub struct LagLimits {
     pub lag: Duration,
     /// For a follower that is much slower than another one.
     slower: Duration,
-    /// The lower bound of `silence` and `lag` for followers that `min.insync.replicas` needs.
+    /// The lower bound of `silence` and `lag` for followers that may take over from this leader.
     needed: Duration,
     /// [`MAX_UNSERVED`], or more if idle followers are heard less often.
     pub unserved: Duration,
@@ -141,6 +141,19 @@ impl State {
         self.assignment.isr.len() > 1 && !self.in_sync_followers().any(|it| it.has_progressed_since(checked))
     }
 
+    /// Whether the ISR has followers, and none of them has been heard for `limit`, although they lack no record.
+    pub(crate) fn hears_no_follower(&self, limit: Duration, now: Mono) -> bool {
+        let is_unheard = |follower: &FollowerState| {
+            follower.is_at_end(self.extent.log_end) && follower.time_unheard(now) >= limit
+        };
+        self.assignment.isr.len() > 1 && self.in_sync_followers().all(is_unheard)
+    }
+
+    /// Whether the high watermark advances as the in-sync followers receive records.
+    pub(crate) fn commits_with_followers(&self) -> bool {
+        self.assignment.isr.len() >= self.required_isr().max(2)
+    }
+
     fn in_sync_followers(&self) -> impl Iterator<Item = &FollowerState> {
         self.assignment.isr.iter().filter_map(|id| self.followers.get(id))
     }
@@ -217,12 +230,24 @@ impl State {
         slowest.map(|(_, id)| id).filter(|_| self.assignment.isr.len() - leaving.len() > self.min_insync)
     }
 
-    /// Whether the ISR would fall below its minimum, and one of these followers may still report a failed link.
+    /// Whether this leader may be at fault, and one of these followers may still report a failed link.
     fn awaits_report(&self, leaving: &[(BrokerId, IsrReason)], now: Mono, limits: LagLimits) -> bool {
+        let are_needed = self.assignment.isr.len() - leaving.len() < self.min_insync;
+        if !are_needed && !self.are_several_silent(now, limits) {
+            return false;
+        }
         let limits = limits.for_needed_follower();
         let mut followers = leaving.iter().filter_map(|(id, _)| self.followers.get(id));
-        self.assignment.isr.len() - leaving.len() < self.min_insync
-            && followers.any(|follower| follower.exceeded_limit(self.extent.log_end, now, limits).is_none())
+        followers.any(|follower| follower.exceeded_limit(self.extent.log_end, now, limits).is_none())
+    }
+
+    /// Whether several followers are alive, and all of them are silent. One cause silences them at slightly different
+    /// times, so half of the limit is enough.
+    fn are_several_silent(&self, now: Mono, limits: LagLimits) -> bool {
+        let alive = || self.assignment.epochs.keys().filter(|id| **id != self.me);
+        let is_silent =
+            |follower: &FollowerState| follower.silence(self.extent.log_end, now) > limits.silence / 2;
+        alive().count() > 1 && alive().all(|id| self.followers.get(id).is_none_or(is_silent))
     }
 
     /// Proposes an ISR without these followers, and without one that holds back the others.

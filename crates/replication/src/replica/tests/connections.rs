@@ -10,13 +10,12 @@ async fn a_silent_leader_is_unreachable_until_it_answers() {
     leader.is_silent.store(true, Ordering::Relaxed);
     let _fetchers = follow(2, &mut brokers[1], &leader);
     until(|| leader.contact.lost() == [BrokerId(1)]).await;
-    for _each_failed_fetch in 0..2 {
-        until(|| leader.contact.take_probe_requests() == [BrokerId(1)].into()).await;
-    }
+    let failing = || leader.contact.fetches.since(tokio::time::Instant::now());
+    assert_eq!(failing(), [BrokerId(1)].into());
     leader.is_silent.store(false, Ordering::Relaxed);
     leader.replica.append_as_coordinator(batch("a"), None, LeaderEpoch(0), NOW).unwrap();
     reaches(&brokers[1], 1).await;
-    assert!(leader.contact.lost().is_empty());
+    assert!(leader.contact.lost().is_empty() && failing().is_empty());
 }
 
 #[tokio::test]

@@ -82,6 +82,27 @@ fn followers_that_the_minimum_needs_have_time_to_report_an_unreachable_leader() 
 }
 
 #[test]
+fn several_followers_that_are_all_silent_have_that_time_without_a_minimum_too() {
+    let left_at = |state: &mut State, followers| run(state, followers, defaults()).map(|(now, _)| now);
+    assert_eq!(left_at(&mut leader(&[1, 2, 3]), [Follower::Silent; 2]), Some(7500));
+    assert_eq!(left_at(&mut leader(&[1, 2]), [Follower::Silent, Follower::HalfSpeed]), Some(2000));
+    let mut single = leader(&[1, 2]);
+    let epochs = [(1, 11), (2, 12)].map(registered).into();
+    single.apply_assignment(Assignment { epochs, ..assigned(1, 0, 1, &[1, 2]) }, time(0));
+    assert_eq!(left_at(&mut single, [Follower::Silent; 2]), Some(2000), "broker 3 is fenced");
+}
+
+#[test]
+fn an_idle_leader_hears_no_follower_once_all_in_sync_ones_have_stopped_fetching() {
+    let mut state = leader(&[1, 2, 3]);
+    let _ = fetch(&mut state, 2, 0, 100);
+    let _ = fetch(&mut state, 3, 0, 600);
+    let limit = Duration::from_secs(2);
+    assert_eq!([2_500, 2_600].map(|now| state.hears_no_follower(limit, time(now))), [false, true]);
+    assert!(!leader(&[1]).hears_no_follower(limit, time(10_000)));
+}
+
+#[test]
 fn an_explicit_limit_applies_to_silent_and_receiving_followers() {
     let limits = LagLimits::both(Duration::from_secs(5));
     let left = run(&mut leader(&[1, 2, 3]), [Follower::Silent, Follower::Receiving], limits);
