@@ -452,7 +452,7 @@ impl Quorum {
         if leads(&self.raft) { Duration::ZERO } else { self.incoming.silence() }
     }
 
-    /// The same as [`Quorum::silence`], but heartbeats do not count while the entries that they announce fail to arrive.
+    /// Like [`Quorum::silence`], but heartbeats do not count while the entries that they announce fail to arrive.
     pub fn time_without_entries(&self) -> Duration {
         if leads(&self.raft) {
             Duration::ZERO

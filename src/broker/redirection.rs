@@ -84,7 +84,7 @@ impl<D: Fn()> Redirection<D> {
             Some(Problem::new(
                 format!("the controller cannot reach node {me} at {address}"),
                 format!("node {me} receives no metadata, and is fenced"),
-                "check its advertised.listeners and the firewalls between the nodes",
+                "check its advertised.listeners, and the firewalls and the MTU between the nodes",
             ))
         };
         let check = move || Vec::from_iter(lacks_metadata.load(Ordering::Relaxed).then(&problem).flatten());

@@ -83,6 +83,9 @@ async fn report(services: &Services, broker_epoch: BrokerEpoch, unreachable: Vec
     let (broker, metadata) = (services.broker.id, &services.broker.metadata);
     let image = metadata.image();
     if image.brokers.unreachable_from(broker) != unreachable {
+        if !unreachable.is_empty() {
+            tracing::warn!(brokers = ?unreachable, "fetches from these brokers keep failing, so they may have to hand over");
+        }
         let command = ReportFailedLinks { broker, broker_epoch, unreachable };
         let result = timeout(REPORT_TIMEOUT, metadata.submit(command)).await;
         tracing::debug!(?result, "reported the unreachable brokers to the controller");

@@ -91,7 +91,7 @@ pub enum Filter {
     Packets,
     /// As with a wrong MTU.
     LargePackets,
-    /// Those of the connections to this port.
+    /// The packets of the connections to this port.
     Port(u16),
 }
 

@@ -82,8 +82,7 @@ const OTHER_READS: [i16; 6] = [
     messages::DescribeTopicPartitionsRequest::KEY,
 ];
 
-const RECORD_APIS: [i16; 3] =
-    [ApiKey::Produce as i16, messages::FetchRequest::KEY, messages::ShareFetchRequest::KEY];
+const FETCHES: [i16; 2] = [messages::FetchRequest::KEY, messages::ShareFetchRequest::KEY];
 
 /// Serves a connection until it closes. Dropping the slot then frees its place under the connection limits.
 pub(super) fn run(
@@ -121,11 +120,11 @@ pub(super) fn run(
     }
 }
 
-/// Whether the sender follows leaders or coordinators. Nodes send no client id.
+/// Whether the sender looks for its leaders again after a disconnection. Nodes send no client id.
 fn is_of_client(header: &RequestHeader) -> bool {
     match header.client_id.as_deref() {
         None => false,
-        Some(COMMAND_CLIENT_ID) => RECORD_APIS.contains(&header.api_key),
+        Some(COMMAND_CLIENT_ID) => FETCHES.contains(&header.api_key),
         Some(_) => true,
     }
 }

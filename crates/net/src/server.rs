@@ -160,8 +160,8 @@ impl Server {
         move || registry.close_all()
     }
 
-    /// The same for the connections of Kafka clients. Nodes keep theirs, and so do `drave` commands that neither
-    /// produce nor consume.
+    /// The same for the connections of Kafka clients. Nodes keep theirs, and so do `drave` commands that do not
+    /// consume.
     pub fn client_disconnector(&self) -> impl Fn() + Send + use<> {
         let registry = self.shared.registry.clone();
         move || registry.close_clients()

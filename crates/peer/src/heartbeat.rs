@@ -27,7 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// A broker that gets no metadata for this time sends no more heartbeats, and is fenced. Without metadata,
 /// it would neither open new partitions nor accept followers that have restarted.
-pub(super) const MAX_SILENCE: Duration = Duration::from_secs(5);
+const MAX_SILENCE: Duration = Duration::from_secs(5);
 /// So long before its heartbeats stop for that reason, a broker no longer counts on its roles.
 const NOTICE: Duration = Duration::from_secs(1);
 /// An accepted heartbeat proves for this time that the broker keeps its roles. A longer interval than
@@ -111,7 +111,15 @@ impl HeartbeatSender {
 
     fn note_suspension(&self, is_suspended: bool) {
         let changes = |was: &mut bool| std::mem::replace(was, is_suspended) != is_suspended;
-        if self.is_suspended.send_if_modified(changes) && is_suspended {
+        if !self.is_suspended.send_if_modified(changes) || !is_suspended {
+            return;
+        }
+        if self.quorum.silence() < PROOF_TIME {
+            tracing::warn!(
+                "the controller's heartbeats arrive, but not its metadata; this broker is fenced until it does. Check \
+                 the MTU between the nodes"
+            );
+        } else {
             tracing::warn!(
                 "no contact from an active controller; heartbeats are suspended until contact resumes{}",
                 self.client.last_errors()

@@ -8,6 +8,7 @@
 //! ```
 //!
 //! A subscription ends with the first request that brings no heartbeat, because the member's broker may have stopped.
+//! It also ends unless the broker's own requests keep arriving: without them, it could not change an ISR.
 
 use super::failure_detector::PeerEvent;
 use super::late_brokers::LateBrokers;
@@ -27,6 +28,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use transport::wire::ClientInfo;
 
+/// A broker sends a request every 0.9 s. Its proof of leadership has ended before this time.
+const SUBSCRIPTION_TIME: Duration = Duration::from_secs(2);
+
 /// Sends the requests of the quorum. The responses of subscribed members are also the heartbeats of their brokers.
 /// Clones share the subscriptions.
 #[derive(Clone, Debug)]
@@ -43,6 +47,7 @@ struct Subscription {
     heartbeat: HeartbeatRequest,
     /// The connection of the broker's own requests. The failure detector takes each heartbeat as proof that it is open.
     connection: Weak<ClientInfo>,
+    renewed: Instant,
 }
 
 impl QuorumTransport {
@@ -56,12 +61,13 @@ impl QuorumTransport {
         // So there is at most one subscription for each open connection.
         subscriptions
             .retain(|_, other| other.is_open() && other.connection.as_ptr() != Arc::as_ptr(connection));
-        subscriptions.insert(member, Subscription { heartbeat, connection: Arc::downgrade(connection) });
+        let connection = Arc::downgrade(connection);
+        subscriptions.insert(member, Subscription { heartbeat, connection, renewed: Instant::now() });
     }
 
     fn heartbeat_of(&self, member: u64) -> Option<HeartbeatRequest> {
         let subscriptions = self.subscriptions.lock();
-        let found = subscriptions.get(&member)?;
+        let found = subscriptions.get(&member).filter(|found| found.renewed.elapsed() < SUBSCRIPTION_TIME)?;
         // A voter without the permission still responds, but its broker must be fenced.
         self.client.access.permits(&*found.connection.upgrade()?).then_some(found.heartbeat)
     }
@@ -275,6 +281,16 @@ mod tests {
         drop(link.subscribe());
         assert_eq!(link.call(Reaction::Heartbeat, None).await, RAFT);
         assert!(!link.has_heartbeat());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_subscription_ends_without_requests_of_the_broker() {
+        let link = Link::new().await;
+        let _connection = link.subscribe();
+        tokio::time::advance(SUBSCRIPTION_TIME / 2).await;
+        assert_eq!(link.transport.heartbeat_of(MEMBER), Some(HEARTBEAT));
+        tokio::time::advance(SUBSCRIPTION_TIME / 2).await;
+        assert_eq!(link.transport.heartbeat_of(MEMBER), None);
     }
 
     #[tokio::test]

@@ -2,7 +2,6 @@
 
 use super::bootstrap::Pledge;
 use super::failure_detector::{PeerEvent, PeerIdentities, PeerIdentity};
-use super::heartbeat::MAX_SILENCE;
 use super::late_brokers::LateBrokers;
 use super::member_address::MemberAddress;
 use super::membership::{LocalMember, is_member_at, set_address};
@@ -285,11 +284,10 @@ impl PeerService {
         }
         let answer = self.answer_raft(peer, from, message, hold);
         let piggybacked = self.piggybacked.clone();
-        let may_be_heartbeat = is_from_leader && self.quorum.time_without_entries() < MAX_SILENCE;
         // A response that waits behind an earlier one is no heartbeat yet.
         reply_in_turn(id, async move {
             let message = answer.await?;
-            let is_heartbeat = may_be_heartbeat && piggybacked.note(requested_at);
+            let is_heartbeat = is_from_leader && piggybacked.note(requested_at);
             Some(wrap_response(&PiggybackResponse { is_heartbeat, message }.encode()))
         })
     }

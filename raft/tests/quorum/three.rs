@@ -104,8 +104,8 @@ async fn a_leader_gives_up_a_command_while_the_disks_of_a_majority_hang() {
     let began = Instant::now();
     assert_eq!(trio.up[&leader].0.propose(Bytes::from_static(b"stuck")).await, Err(ProposeError::Unknown));
     assert_eq!(began.elapsed().as_secs(), 5);
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    assert!(trio.up[&leader].0.status().borrow().is_leader(), "another leader could do no better");
+    let successor = tokio::time::timeout(Duration::from_secs(10), trio.leader(leader)).await;
+    assert!(successor.is_err() && trio.up[&leader].0.status().borrow().is_leader(), "nobody could do better");
     assert!(trio.up.values().all(|(quorum, _)| quorum.time_without_entries() < Duration::from_secs(1)));
 }
 
@@ -118,8 +118,11 @@ async fn a_leader_whose_large_messages_are_lost_hands_over_and_notices_that_it_g
     assert_eq!(trio.up[&first].0.propose(large.clone().into()).await, Err(ProposeError::Unknown));
     let second = tokio::time::timeout(Duration::from_secs(5), trio.leader(first)).await.unwrap();
     propose(&trio.up[&second].0, &large).await;
-    tokio::time::sleep(Duration::from_secs(6)).await;
     let is_starved = |id| trio.up[&id].0.time_without_entries() >= Duration::from_secs(5);
+    let began = Instant::now();
+    while !is_starved(first) && began.elapsed() < Duration::from_secs(6) {
+        tokio::time::sleep(trio.settings.heartbeat).await;
+    }
     assert_eq!([1, 2, 3].map(is_starved), [1, 2, 3].map(|id| id == first));
     trio.net.heal();
     trio.wait_for_agreement(large.as_bytes()).await;

@@ -68,20 +68,11 @@ fn the_clients_of_a_replaced_leader_and_coordinator_find_its_successor() {
     running.iter().for_each(|client| await_reading(client, "java", &names));
 
     firewalls[old as usize - 1].close();
-    let begun = std::time::Instant::now();
     wait_until("another node leads", || leader(&cluster, next, "orders").is_some_and(|it| it != old));
-    eprintln!("replaced {:?}", begun.elapsed());
     user.run("drave", &["produce", "orders"], "replaced\n").ok();
-    running.iter().for_each(|client| {
-        await_reading(client, "replaced", &names);
-        eprintln!("found {:?}", begun.elapsed())
-    });
-    let begun = std::time::Instant::now();
+    running.iter().for_each(|client| await_reading(client, "replaced", &names));
     let new = CONSUMERS.map(|name| start(name, &address, &["orders"], &folder));
-    new.iter().for_each(|client| {
-        await_reading(client, "replaced", &[]);
-        eprintln!("new {:?}", begun.elapsed())
-    });
+    new.iter().for_each(|client| await_reading(client, "replaced", &[]));
     user.await_text("status", &format!("node {old}"));
 }
 
@@ -99,17 +90,10 @@ fn the_last_of_three_nodes_serves_committed_records_and_topics_with_one_replica(
 
     [2, 3].into_iter().for_each(|id| cluster.node(id).kill9());
     cluster.node(1).await_log("it disconnects its clients");
-    let begun = std::time::Instant::now();
     for round in ["first", "second", "third"] {
         let new = CONSUMERS.map(|name| start(name, &cluster.bootstrap(), &["orders"], &folder));
-        new.iter().for_each(|client| {
-            await_reading(client, "committed", &[]);
-            eprintln!("new {:?}", begun.elapsed())
-        });
+        new.iter().for_each(|client| await_reading(client, "committed", &[]));
         user.run("drave", &["produce", "single"], &format!("{round}\n")).ok();
-        running.iter().for_each(|client| {
-            await_reading(client, round, &CONSUMERS);
-            eprintln!("running {:?}", begun.elapsed())
-        });
+        running.iter().for_each(|client| await_reading(client, round, &CONSUMERS));
     }
 }

@@ -90,12 +90,12 @@ pub fn run(seed: u64) -> Outcome {
     world.note(&format!("{cut:?}"));
     cut.apply(&world);
     let acknowledged = start_producers(&mut world, &client);
-    pass(&mut world, SETTLING);
+    let mut exposed = watch_isrs(&mut world, SETTLING);
     let settled = leaders(&world);
     acknowledged.lock().served.clear();
-    pass(&mut world, SETTLED);
+    exposed.append(&mut watch_isrs(&mut world, SETTLED));
     let state = world.state();
-    assert_eq!(leaders(&world), settled, "leadership circles: {cut:?}\n{state}");
+    assert!(leaders(&world) == settled || !cut.leaves_majority(), "leadership circles: {cut:?}\n{state}");
     for (partition, leader) in (0..).zip(NODES) {
         let is_served = acknowledged.lock().served.contains(&partition);
         assert!(
@@ -113,7 +113,9 @@ pub fn run(seed: u64) -> Outcome {
     world.net.remove_filters();
     pass(&mut world, 1_000);
     wait_until_healthy(&mut world);
-    check_kept(&mut world, &client, &acknowledged.lock().kept, &cut);
+    let mut kept = std::mem::take(&mut acknowledged.lock().kept);
+    kept.retain(|(partition, _)| !exposed.contains(partition));
+    check_kept(&mut world, &client, &kept, &cut);
     Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
 }
 
@@ -149,11 +151,15 @@ impl Cut {
         is_other_port || !self.directions.contains(&(one, other)) && !self.directions.contains(&(other, one))
     }
 
+    fn leaves_majority(&self) -> bool {
+        let are_connected = |(a, b)| self.connects(a, b, PORT) && self.connects(a, b, CONTROLLER_PORT);
+        [(1, 2), (1, 3), (2, 3)].into_iter().any(are_connected)
+    }
+
     /// Whether a connected majority could serve the partition of this leader. The nodes cannot know whom the client
     /// reaches.
     fn lets_serve(&self, leader: Machine) -> bool {
-        let are_connected = |(a, b)| self.connects(a, b, PORT) && self.connects(a, b, CONTROLLER_PORT);
-        self.connects(CLIENT_MACHINE, leader, PORT) && [(1, 2), (1, 3), (2, 3)].into_iter().any(are_connected)
+        self.leaves_majority() && self.connects(CLIENT_MACHINE, leader, PORT)
     }
 
     /// Whether the controller keeps this leader and one follower that can fetch from it.
@@ -169,6 +175,19 @@ fn leaders(world: &World) -> Vec<LeaderEpoch> {
     let image = world.newest_image();
     let topic = image.topics.by_name(TOPIC).expect("the topic exists");
     topic.partitions().take(NODES.len()).map(|partition| partition.leader_epoch).collect()
+}
+
+/// Runs for `ms`. Returns the partitions whose leader was alone in the ISR, where `acks=1` relies on that one copy.
+fn watch_isrs(world: &mut World, ms: u64) -> BTreeSet<i32> {
+    let mut alone = BTreeSet::new();
+    for _ in 0..ms / 100 {
+        pass(world, 100);
+        let image = world.newest_image();
+        let partitions = image.topics.by_name(TOPIC).expect("the topic exists").partitions();
+        alone
+            .extend(partitions.filter(|partition| partition.isr.len() == 1).map(|partition| partition.index));
+    }
+    alone
 }
 
 /// For each partition, one producer with `acks=all` for each node, and one with `acks=1` that stays with the leader.

@@ -150,7 +150,7 @@ fn a_broker_whose_followers_fetch_keeps_its_clients_without_a_quorum(world: &mut
     world.net.remove_filters();
 }
 
-/// What [`LEADER`] answers to Metadata during [`REDIRECTION`]. `None` for a connection that it has closed.
+/// The leaders that [`LEADER`] names during [`REDIRECTION`]. `None` for a connection that it has closed.
 fn watch_leader(world: &mut World, client: &Client, topic: &str) -> Vec<Option<i32>> {
     let (mut wire, begun, mut answers) = (connect(world, client, LEADER), world.now(), vec![]);
     while world.now() - begun < REDIRECTION {

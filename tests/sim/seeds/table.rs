@@ -61,7 +61,8 @@ seeds! {
         controllers: seed_0, seed_1;
         firewall: seed_0, seed_1, seed_2, seed_3, seed_4, seed_5;
         deaf_controller: seed_0, seed_1, seed_2, seed_3, seed_5, seed_9;
-        cuts: seed_79;
+        cuts: seed_280, seed_5, seed_21, seed_79, seed_86, seed_124, seed_138, seed_143, seed_191, seed_193, seed_202,
+            seed_262, seed_306, seed_321;
         lost_vote: seed_0, seed_1;
         in_doubt: seed_0, seed_1;
         lost_rack: seed_0, seed_1;

@@ -59,8 +59,8 @@ async fn a_redirection_closes_the_connections_of_clients_but_not_of_nodes_or_oth
     };
     let mut node = Client::connect(address).await;
     in_time(node.call(1, b"n")).await.unwrap();
-    let command = connect(ApiKey::Metadata, "drave").await;
-    let clients = [connect(ApiKey::Metadata, "app").await, connect(ApiKey::Produce, "drave").await];
+    let command = connect(ApiKey::Produce, "drave").await;
+    let clients = [connect(ApiKey::Metadata, "app").await, connect(ApiKey::Fetch, "drave").await];
     server.client_disconnector()();
     for mut client in clients {
         in_time(client.closed()).await;

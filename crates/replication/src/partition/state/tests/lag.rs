@@ -85,7 +85,7 @@ fn followers_that_the_minimum_needs_have_time_to_report_an_unreachable_leader() 
 fn several_followers_that_are_all_silent_have_that_time_without_a_minimum_too() {
     let left_at = |state: &mut State, followers| run(state, followers, defaults()).map(|(now, _)| now);
     assert_eq!(left_at(&mut leader(&[1, 2, 3]), [Follower::Silent; 2]), Some(7500));
-    assert_eq!(left_at(&mut leader(&[1, 2]), [Follower::Silent, Follower::HalfSpeed]), Some(2000));
+    assert_eq!(left_at(&mut leader(&[1, 2, 3]), [Follower::Silent, Follower::Receiving]), Some(2000));
     let mut single = leader(&[1, 2]);
     let epochs = [(1, 11), (2, 12)].map(registered).into();
     single.apply_assignment(Assignment { epochs, ..assigned(1, 0, 1, &[1, 2]) }, time(0));
