@@ -34,7 +34,9 @@ def librdkafka(bootstrap, topic, group):
 
 async def with_aiokafka(bootstrap, topic, group):
     producer = aiokafka.AIOKafkaProducer(bootstrap_servers=bootstrap)
-    consumer = aiokafka.AIOKafkaConsumer(topic, bootstrap_servers=bootstrap, group_id=group, auto_offset_reset="earliest")
+    consumer = aiokafka.AIOKafkaConsumer(
+        topic, bootstrap_servers=bootstrap, group_id=group, auto_offset_reset="earliest"
+    )
 
     async def write():
         while True:
