@@ -32,6 +32,10 @@ PARTITIONS = 3
 # Seconds between records, short enough that some are always in flight.
 INTERVAL = 0.002
 CODEC = "lz4"
+CLOSED_BY_SIGTERM = [
+    "Producer closed while send in progress",
+    "Cannot perform operation after producer has been closed",
+]
 # Request timeout. By default clients wait 30 to 60 s for a broker that does not respond, however soon it has a successor.
 REQUEST_TIMEOUT_MS = int(os.environ.get("DRAVE_REQUEST_TIMEOUT_MS", "2000"))
 
@@ -182,7 +186,8 @@ def java(bootstrap, topic, progress):
             said = json.loads(line)
             if said["name"] == "producer_send_success":
                 progress.completed(int(said["value"]), said["partition"], said["offset"], None)
-            elif said["name"] == "producer_send_error":
+            # The tool's shutdown hook closes the producer while its main thread may still be sending.
+            elif said["name"] == "producer_send_error" and said["message"] not in CLOSED_BY_SIGTERM:
                 progress.completed(int(said["value"]), None, None, said["message"])
             if not progress.next_record():
                 producer.terminate()
