@@ -28,7 +28,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use transport::wire::ClientInfo;
 
-/// A broker sends a request every 0.9 s. Its proof of leadership has ended before this time.
+/// By default, a broker sends a request every 0.9 s, and its proof of leadership ends before this time.
 const SUBSCRIPTION_TIME: Duration = Duration::from_secs(2);
 
 /// Sends the requests of the quorum. The responses of subscribed members are also the heartbeats of their brokers.

@@ -26,6 +26,7 @@ pub struct LeaderReachability {
     unreachable: Mutex<HashMap<BrokerId, Instant>>,
     fenced: Mutex<HashMap<BrokerId, Instant>>,
     reachable_again: Notify,
+    /// Unlike `unreachable`, these last for as long as the failures do.
     pub fetches: FailingFetches,
     pub late: LateBrokers,
 }
