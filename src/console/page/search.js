@@ -204,11 +204,13 @@ export function recordSearch(view, topic) {
     }
   };
   const exportListed = async () => {
-    const records = results.table.records();
+    const listed = results.table.records();
+    // An import would commit the others.
+    const records = listed.filter(({ transaction }) => !transaction || transaction === "committed");
     const isPartial = results.hasMore || results.notices().length > 0;
     const onProgress = (done) => replace(exportReport, note(`Exporting record ${done + 1} of ${records.length}…`));
     const failures = await exportRecords(results.topic, records, onProgress);
-    const uncommitted = records.filter(({ transaction }) => transaction && transaction !== "committed").length;
+    const uncommitted = listed.length - records.length;
     replace(
       exportReport,
       note(`Exported ${plural(records.length - failures.length, "record")}.`),
@@ -217,7 +219,7 @@ export function recordSearch(view, topic) {
           "The file contains only the listed records. For all of them, run the equivalent command with --output=json.",
         ),
       uncommitted > 0 &&
-        notice(`The file includes ${plural(uncommitted, "record")} of aborted or undecided transactions.`),
+        notice(`The file omits ${plural(uncommitted, "record")} of aborted or undecided transactions.`),
       ...failures.map((failure) => notice(failure)),
     );
   };

@@ -267,7 +267,7 @@ fn members_of_a_group_share_the_partitions() {
 }
 
 #[test]
-fn only_committed_transactions_are_read_on_request() {
+fn aborted_and_open_transactions_are_read_only_on_request() {
     let broker = Broker::start(&[("transaction.state.log.replication.factor", "1")]);
     let user = User::of(&broker.address());
     user.drave("topic create orders").ok();
@@ -276,10 +276,10 @@ fn only_committed_transactions_are_read_on_request() {
     assert_eq!((producer.produce(12, "orders", 0), producer.end(5, false)), (0, 0));
     user.run("drave", &["produce", "orders"], "plain\n").ok();
     let read = |words: &str| user.drave(&format!("consume orders --from start --exit{words}")).ok();
-    assert_eq!(read(""), "value\nplain\n");
+    assert_eq!(read(" --uncommitted"), "value\nplain\n");
     // The coordinator writes the marker after its response.
     wait_until("the marker of the aborted transaction", || {
-        let found = read(" --committed");
+        let found = read("");
         assert!(["", "plain\n"].contains(&&*found), "{found}");
         !found.is_empty()
     });

@@ -177,9 +177,9 @@ fn transactions_neither_hide_records_nor_count_as_records() {
         user.drave("topic copy orders copy --from 2").status.success()
     });
     assert_eq!(user.drave("consume copy --from start --exit").ok(), "1\n2\n3\n");
-    assert_eq!(user.drave("consume orders --from -2 --exit").ok(), "value\n3\n");
-    assert_eq!(user.drave("consume orders --from -2 --exit --committed").ok(), "2\n3\n");
-    assert!(user.drave("consume orders --from start --exit -o json").err.contains("add --committed"));
+    assert_eq!(user.drave("consume orders --from -2 --exit --uncommitted").ok(), "value\n3\n");
+    assert_eq!(user.drave("consume orders --from -2 --exit").ok(), "2\n3\n");
+    assert!(user.drave("produce copy --again orders:0:2").err.contains("aborted or undecided"));
 
     // Offset 4 is the marker.
     shell(&user, "seq 4 6 | drave produce orders").ok();

@@ -22,7 +22,7 @@ fn records(bootstrap: &str) -> u64 {
 
 /// The last records of each partition, in any order.
 fn newest(bootstrap: &str) -> BTreeSet<String> {
-    let found = drave(bootstrap, "consume orders --from -5 --exit --committed");
+    let found = drave(bootstrap, "consume orders --from -5 --exit");
     found.ok().lines().map(str::to_owned).collect()
 }
 

@@ -153,3 +153,38 @@ fn a_decoded_export_keeps_the_types_of_its_keys_and_values() {
         outcome.ok();
     }
 }
+
+#[test]
+fn a_search_matches_decoded_records_and_prints_them_unchanged() {
+    let broker = Broker::start(&[REGISTRY]);
+    let user = User::of(&broker.address());
+    user.register("t-key", "string");
+    user.register("t-value", "long");
+    user.drave("topic create t --partitions 1").ok();
+    let produce = ["produce", "t", "--encode", "--encode-key", "--separator", ":"];
+    user.run("drave", &produce, "\"ann\":17\n\"bob\":18\n").ok();
+    for search in ["--key bob", "--grep 18", "--key bob --grep ^18$"] {
+        let found = user.drave(&format!("consume t --from start --exit --format %o {search}"));
+        assert!(found.out == "1" && !found.err.contains("decoded"), "{found}");
+    }
+    // The id 2, and 18 in Avro.
+    assert_eq!(user.drave("consume t --from start --exit --grep 18").ok(), "\0\0\0\0\x02\x24\n");
+    assert!(user.drave("topic copy t copy --key ann").err.ends_with("records copied: 1\n"));
+}
+
+#[test]
+fn a_search_reads_the_bytes_of_records_that_it_cannot_decode_and_counts_them() {
+    for settings in [&[REGISTRY][..], &[]] {
+        let broker = Broker::start(settings);
+        let user = User::of(&broker.address());
+        user.drave("topic create t --partitions 1").ok();
+        let values = "\0\0\0\0\x07ann\n\0\0\0\0\x07bob\n\0\0\0\0\x07{\"id\":1}\nplain\n";
+        user.run("drave", &["produce", "t", "--key", "k"], values).ok();
+        let search = |words: &str| user.drave(&format!("consume t --from start --exit --format %o {words}"));
+        let found = search("--grep ann");
+        assert!(found.status.success() && found.out == "0", "{found}");
+        assert!(found.err.contains("t:0:1") && found.err.contains("skipped 1 record that"), "{found}");
+        let found = search("--key other --grep ann");
+        assert!(found.status.success() && !found.err.contains("decoded"), "{found}");
+    }
+}

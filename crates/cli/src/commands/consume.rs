@@ -39,13 +39,16 @@ pub struct ConsumeArgs {
     #[arg(
         long,
         value_name = "share group",
-        conflicts_with_all = ["group", "partition", "from", "until", "committed", "RecordFilter"],
+        conflicts_with_all = ["group", "partition", "from", "until", "committed", "uncommitted", "RecordFilter"],
         add = ArgValueCompleter::new(group_names)
     )]
     share: Option<String>,
-    /// Omits records from open and aborted transactions (read_committed)
-    #[arg(long)]
-    committed: bool,
+    /// Includes records from open and aborted transactions (read_uncommitted)
+    #[arg(long, overrides_with = "committed")]
+    uncommitted: bool,
+    /// Omits records from open and aborted transactions (read_committed). This is the default
+    #[arg(id = "committed", long = "committed")]
+    _committed: bool,
     /// The output format: %t topic, %p partition, %o offset, %T timestamp in ms, %k key, %v value, %h headers, %c
     /// share group delivery count, \n, \t. The word json means --output json
     #[arg(short, long, value_parser = RecordFormat::parse)]
@@ -57,16 +60,16 @@ pub struct ConsumeArgs {
 }
 
 impl ConsumeArgs {
-    pub async fn run(self, group_records: GroupRecordDecoder) -> Result<(), CommandError> {
+    pub async fn run(mut self, group_records: GroupRecordDecoder) -> Result<(), CommandError> {
         let format = match (self.format.clone(), self.cluster.output) {
             (Some(format), _) => format.checked(self.share.is_some() || self.group.is_some())?,
             (None, Some(OutputFormat::Json)) => RecordFormat::Json,
             (None, _) => RecordFormat::value(),
         };
-        let Some(mut decoder) = self.search.decoder(&self.cluster).await? else {
+        let Some(mut decoder) = self.search.prepare_decoding(&self.cluster, Some(group_records)).await?
+        else {
             return self.print(format, None).await;
         };
-        decoder.group_records = Some(group_records);
         decoder.export_format =
             Some(format.clone()).filter(|it| *it == RecordFormat::Json || !stdout().is_terminal());
         self.print(format, Some(&decoder)).await.and_then(|()| decoder.verdict())
@@ -101,7 +104,7 @@ impl ConsumeArgs {
             max_silence: None,
             group: self.group.as_deref(),
             commits: true,
-            committed: self.committed,
+            committed: !self.uncommitted,
             is_strict: false,
         };
         reading.check_positions(&mut cluster).await?;
@@ -111,10 +114,7 @@ impl ConsumeArgs {
                  records",
             );
         }
-        let is_export = matches!(format, RecordFormat::Json) && reading.until.is_some();
-        let mut printer = Printer::start(format, false)?;
-        printer.warns_of_transactions = is_export && !self.committed;
-        print_records(&mut cluster, &reading, printer).await.map(drop)
+        print_records(&mut cluster, &reading, Printer::start(format, false)?).await.map(drop)
     }
 }
 

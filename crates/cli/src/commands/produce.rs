@@ -22,7 +22,7 @@ use bytes::Bytes;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
-use client::ClusterClient;
+use client::{ClusterClient, ConsumedRecord};
 use common::types::counted;
 use std::collections::BTreeMap;
 use std::io::{Cursor, stdin};
@@ -194,7 +194,7 @@ async fn resend(
     as_tombstone: bool,
     screen: &mut Screen,
 ) -> Result<(), CommandError> {
-    let mut record = existing(cluster, place).await?;
+    let mut record = existing(cluster, place, screen).await?;
     let mut warnings = std::mem::take(&mut options.warnings);
     // A copy in the same topic goes to the same partition, but a cancellation to all partitions of a schedule.
     let mut keeps_partition = place.place.0 == topic;
@@ -232,14 +232,21 @@ async fn resend(
 }
 
 /// Reads a record that a command names.
-async fn existing(cluster: &mut ClusterClient, at: &RecordPlace) -> Result<InputRecord, CommandError> {
-    let RecordPlace { place, offset } = at;
-    let partition = leaders(cluster, &[PartitionChoice::single(place)]).await?;
-    let mut position = BTreeMap::from_iter([(place.clone(), *offset)]);
-    let read = cluster.fetch(partition[0].1, &mut position, Duration::ZERO, false).await?;
-    let Some(found) = read.into_iter().find(|record| record.offset == *offset) else {
+async fn existing(
+    cluster: &mut ClusterClient,
+    at: &RecordPlace,
+    screen: &mut Screen,
+) -> Result<InputRecord, CommandError> {
+    let leader = leaders(cluster, &[PartitionChoice::single(&at.place)]).await?[0].1;
+    let Some(found) = read_at(cluster, leader, at, false).await? else {
         return Err(CommandError::NotFound(format!("record {at} does not exist")));
     };
+    if found.is_transactional && read_at(cluster, leader, at, true).await?.is_none() {
+        screen.warn(format!(
+            "warning: record {at} belongs to an aborted or undecided transaction, but all consumers will see the new \
+             record"
+        ))?;
+    }
     let copy = |bytes: Bytes| bytes.to_vec();
     let headers = found.headers.into_iter().map(|(name, value)| (name.into_bytes(), value.map(copy)));
     Ok(InputRecord {
@@ -248,4 +255,15 @@ async fn existing(cluster: &mut ClusterClient, at: &RecordPlace) -> Result<Input
         headers: headers.collect(),
         ..InputRecord::default()
     })
+}
+
+async fn read_at(
+    cluster: &mut ClusterClient,
+    leader: i32,
+    RecordPlace { place, offset }: &RecordPlace,
+    committed: bool,
+) -> Result<Option<ConsumedRecord>, CommandError> {
+    let mut position = BTreeMap::from_iter([(place.clone(), *offset)]);
+    let read = cluster.fetch(leader, &mut position, Duration::ZERO, committed).await?;
+    Ok(read.into_iter().find(|record| record.offset == *offset))
 }

@@ -31,6 +31,7 @@ pub(crate) struct RecordSelection<'a> {
     pub until: Option<Position>,
     /// All other records are skipped.
     pub filter: RecordFilter,
+    /// For `--decode`.
     pub decoder: Option<&'a RecordDecoder>,
     /// Ends after this number of records.
     pub count: Option<u64>,
@@ -91,11 +92,14 @@ pub(crate) trait RecordSink {
 /// The record for the sink, if its text matches the filter.
 async fn select_decoded<'a, S: RecordSink>(
     cluster: &mut ClusterClient,
-    decoder: &RecordDecoder,
     selection: &RecordSelection<'_>,
     record: &'a ConsumedRecord,
     sink: &mut S,
 ) -> Result<Option<Cow<'a, ConsumedRecord>>, CommandError> {
+    let Some(decoder) = selection.decoder else {
+        let is_found = selection.filter.decode_and_find(cluster, record).await?;
+        return Ok(is_found.then_some(Cow::Borrowed(record)));
+    };
     let (text, types) = decoder.decoded(cluster, record).await?;
     if S::TAKES_DECODED {
         return Ok(selection.filter.finds_decoded(&text).then(|| {

@@ -1,20 +1,23 @@
 //! The search for records, in `drave consume` and `drave topic copy`.
 
+mod decoding;
 mod json;
 
 use super::position::{POSITIONS, Position};
-use super::schemas::decoder::{RecordDecoder, searchable};
+use super::schemas::decoder::{GroupRecordDecoder, RecordDecoder, searchable};
 use super::schemas::registry::RegistryArgs;
 use super::target::ClusterArgs;
 use crate::terminal::arguments::assignment;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use clap::{Args, Parser};
-use client::ConsumedRecord;
+use client::{ClusterClient, ConsumedRecord};
 use common::types::counted;
+use decoding::SearchDecoder;
 use regex::bytes::Regex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use storage::schema_id::RecordPart;
 
 // The part of a topic to read, besides its beginning. A doc comment would replace the description of the command.
 #[derive(Clone, Debug, Default, Args)]
@@ -27,7 +30,7 @@ pub(crate) struct SearchArgs {
     /// Reads only this partition
     #[arg(short, long)]
     pub partition: Option<i32>,
-    /// Decodes Avro, Protobuf and JSON Schema records to JSON, for searching and printing. Implied by --registry
+    /// Prints Avro, Protobuf and JSON Schema records as JSON, and fails on undecodable values. Implied by --registry
     #[arg(long)]
     decode: bool,
     #[command(flatten)]
@@ -37,11 +40,30 @@ pub(crate) struct SearchArgs {
 }
 
 impl SearchArgs {
-    pub async fn decoder(&self, cluster: &ClusterArgs) -> Result<Option<RecordDecoder>, CommandError> {
-        if !self.decode && self.registry.registry.is_none() {
-            return Ok(None);
+    /// Returns the decoder of `--decode`. Without that option, the filter gets a decoder of its own.
+    pub async fn prepare_decoding(
+        &mut self,
+        cluster: &ClusterArgs,
+        group_records: Option<GroupRecordDecoder>,
+    ) -> Result<Option<RecordDecoder>, CommandError> {
+        if self.decode || self.registry.registry.is_some() {
+            return self.decoder(cluster, group_records).await.map(Some);
         }
-        Ok(Some(RecordDecoder::new(self.registry.http(cluster, &Screen::Terminal(None)).await?)))
+        if self.filter.searched_parts().next().is_some() {
+            let decoder = self.decoder(cluster, group_records).await;
+            self.filter.decoder = Some(Arc::new(SearchDecoder::new(decoder)));
+        }
+        Ok(None)
+    }
+
+    async fn decoder(
+        &self,
+        cluster: &ClusterArgs,
+        group_records: Option<GroupRecordDecoder>,
+    ) -> Result<RecordDecoder, CommandError> {
+        let mut decoder = RecordDecoder::new(self.registry.http(cluster, &Screen::Terminal(None)).await?);
+        decoder.group_records = group_records;
+        Ok(decoder)
     }
 }
 
@@ -52,7 +74,7 @@ pub struct RecordFilter {
     /// Only records with this key
     #[arg(short, long, value_name = "text")]
     key: Option<String>,
-    /// Only records whose key or value matches this pattern
+    /// Only records whose key, value or a header value matches this pattern
     #[arg(long, value_name = "regular expression")]
     grep: Option<Regex>,
     /// Only records with this header; may be repeated
@@ -65,6 +87,8 @@ pub struct RecordFilter {
     not_json: Arc<AtomicU64>,
     #[arg(skip)]
     has_found_fields: Arc<AtomicBool>,
+    #[arg(skip)]
+    decoder: Option<Arc<SearchDecoder>>,
 }
 
 /// The options of a [`RecordFilter`] alone.
@@ -86,8 +110,50 @@ impl RecordFilter {
         self.key.is_none() && self.grep.is_none() && self.headers.is_empty() && self.fields.is_empty()
     }
 
-    pub fn finds(&self, record: &ConsumedRecord) -> bool {
+    /// The parts whose content a condition reads, the key first.
+    fn searched_parts(&self) -> impl Iterator<Item = RecordPart> {
+        let reads_key = self.grep.is_some() || self.key.is_some();
+        let reads_value = self.grep.is_some() || !self.fields.is_empty();
+        [reads_key.then_some(RecordPart::Key), reads_value.then_some(RecordPart::Value)].into_iter().flatten()
+    }
+
+    /// Whether a record needs [`RecordFilter::decode_and_find`]. For any other, [`RecordFilter::finds`] is enough.
+    pub(crate) fn must_decode(&self, record: &ConsumedRecord) -> bool {
+        let Some(decoder) = &self.decoder else { return false };
+        self.searched_parts().any(|part| decoder.is_encoded(record, part))
+    }
+
+    pub(crate) fn finds(&self, record: &ConsumedRecord) -> bool {
         self.matches(record.key.as_deref(), record.value.as_deref(), record.raw_headers())
+    }
+
+    /// Counts the record if it does not match, and a part that could have changed that cannot be decoded.
+    pub(crate) async fn decode_and_find(
+        &self,
+        cluster: &mut ClusterClient,
+        record: &ConsumedRecord,
+    ) -> Result<bool, CommandError> {
+        let Some(decoder) = &self.decoder else { return Ok(self.finds(record)) };
+        if !self.has_headers(record.raw_headers()) {
+            return Ok(false);
+        }
+        let (mut texts, mut failure) = ([record.key.clone(), record.value.clone()], None);
+        for part in self.searched_parts() {
+            match decoder.text(cluster, record, part).await? {
+                Some(Ok(text)) => texts[part as usize] = Some(text),
+                Some(Err(why)) => failure = Some((part, why)),
+                None => {}
+            }
+            if failure.is_none() && !self.has_key(texts[RecordPart::Key as usize].as_deref()) {
+                return Ok(false);
+            }
+        }
+        let [key, value] = texts;
+        let is_found = self.matches(key.as_deref(), value.as_deref(), record.raw_headers());
+        if !is_found && let Some((part, why)) = failure {
+            decoder.skip(record, part, &why);
+        }
+        Ok(is_found)
     }
 
     pub(crate) fn finds_decoded(&self, record: &ConsumedRecord) -> bool {
@@ -102,19 +168,29 @@ impl RecordFilter {
         value: Option<&[u8]>,
         headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone,
     ) -> bool {
-        let has_header = |(name, value): &(String, String)| {
+        let has_match = |regex: &Regex| {
+            let is_match = |text: &[u8]| {
+                regex.is_match(text) || json::decoded(text).is_some_and(|text| regex.is_match(&text))
+            };
+            key.is_some_and(is_match)
+                || value.is_some_and(is_match)
+                || headers.clone().any(|(_, value)| value.is_some_and(is_match))
+        };
+        self.has_key(key)
+            && self.grep.as_ref().is_none_or(has_match)
+            && self.has_headers(headers.clone())
+            && (self.fields.is_empty() || value.is_some_and(|value| self.has_fields(value)))
+    }
+
+    fn has_key(&self, key: Option<&[u8]>) -> bool {
+        self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()))
+    }
+
+    fn has_headers<'a>(&self, headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone) -> bool {
+        self.headers.iter().all(|(name, value)| {
             let wanted = (name.as_bytes(), Some(value.as_bytes()));
             headers.clone().any(|header| header == wanted)
-        };
-        let has_match = |regex: &Regex| {
-            [key, value].iter().flatten().any(|text| {
-                regex.is_match(text) || json::decoded(text).is_some_and(|text| regex.is_match(&text))
-            })
-        };
-        self.key.as_ref().is_none_or(|wanted| key == Some(wanted.as_bytes()))
-            && self.grep.as_ref().is_none_or(has_match)
-            && self.headers.iter().all(has_header)
-            && (self.fields.is_empty() || value.is_some_and(|value| self.has_fields(value)))
+        })
     }
 
     fn has_fields(&self, value: &[u8]) -> bool {
@@ -133,7 +209,19 @@ impl RecordFilter {
         self.not_json.swap(0, Ordering::Relaxed)
     }
 
+    /// The number of records that did not match and could not be decoded, since the last call.
+    pub(crate) fn take_undecoded(&self) -> u64 {
+        self.decoder.as_ref().map_or(0, |decoder| decoder.take_skipped())
+    }
+
     pub(crate) fn warn_of_misses(&self) {
+        if let count @ 1.. = self.take_undecoded() {
+            crate::terminal::output::warn(&format!(
+                "the search skipped {} not be decoded, and did not match as bytes; if the topic uses schemas, \
+                 name their registry with --registry URL, or get the permission to read them",
+                counted(count, "record that could|records that could")
+            ));
+        }
         // Operators, quotes and JSONPath are not rejected, because names and values can contain any character.
         if !self.fields.is_empty() && !self.has_found_fields.load(Ordering::Relaxed) {
             let fields = self.fields.iter().map(|(path, value)| format!("field '{path}' equal to '{value}'"));
@@ -145,8 +233,7 @@ impl RecordFilter {
         }
         if let count @ 1.. = self.take_unreadable() {
             crate::terminal::output::warn(&format!(
-                "--field skipped {} not JSON; --grep searches any format, and --decode reads \
-                 Avro and Protobuf",
+                "--field skipped {} not JSON; --grep searches any format",
                 counted(count, "record that is|records that are")
             ));
         }
@@ -192,6 +279,8 @@ mod tests {
             ("--grep ^k", true),
             ("--grep (?i)ANN", true),
             ("--grep bob", false),
+            ("--grep ^sho", true),
+            ("--grep source", false),
             ("--header source=shop", true),
             ("--header source=", false),
             ("--header empty=", false),

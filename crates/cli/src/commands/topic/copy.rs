@@ -74,7 +74,7 @@ impl CopyArgs {
         cluster: &mut ClusterClient,
         source: &ClusterArgs,
     ) -> Result<(), CommandError> {
-        self.decoder = self.search.decoder(source).await?.map(Arc::new);
+        self.decoder = self.search.prepare_decoding(source, None).await?.map(Arc::new);
         if self.decoder.is_some() && self.search.filter.is_empty() {
             return Err(CommandError::Usage(
                 "records are copied unchanged, so --decode needs a search such as --field".into(),
@@ -109,11 +109,6 @@ impl CopyArgs {
         }
         let role = if self.raw { ScheduleRole::None } else { schedule_role(cluster, &sources).await? };
         let is_schedule = role != ScheduleRole::None;
-        if is_schedule && self.decoder.is_some() {
-            return Err(CommandError::Usage(
-                "the pending records of a schedule cannot be searched with --decode".into(),
-            ));
-        }
         let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
         self.selection().check_positions(cluster).await?;
         let settings = SourceSettings::of(cluster, &self.topic).await?;
@@ -183,6 +178,7 @@ impl CopyArgs {
         read.outcome.map_err(|error| error.with_advice("nothing was copied".into()))?;
         // The copy counts them again.
         selection.filter.take_unreadable();
+        selection.filter.take_undecoded();
         check.verdict(&self.to)
     }
 

@@ -15,8 +15,6 @@ pub struct Printer {
     /// Continues after a record that does not have the expected type.
     skips_unreadable: bool,
     is_terminal: bool,
-    /// For an uncommitted export: its import would commit aborted records.
-    pub warns_of_transactions: bool,
     /// The types of the next records, if they are decoded.
     types: VecDeque<PartTypes>,
     buffer: Vec<u8>,
@@ -36,7 +34,6 @@ impl Printer {
             format,
             skips_unreadable,
             is_terminal: stdout().is_terminal(),
-            warns_of_transactions: false,
             types: VecDeque::new(),
             buffer: vec![],
             writer,
@@ -73,12 +70,6 @@ impl RecordSink for Printer {
     }
 
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
-        if self.warns_of_transactions && records.iter().any(|record| record.is_transactional) {
-            self.warns_of_transactions = false;
-            crate::terminal::output::warn(
-                "the output may include records of aborted and open transactions: add --committed to omit them",
-            );
-        }
         let formatted = records.iter().try_for_each(|record| self.push(record).map(drop));
         self.flush().await?;
         Ok(formatted?)

@@ -1,7 +1,7 @@
 //! Reads a selection of records, alone or as a member of a consumer group.
 
 use super::leaders::{by_leader, has_moved, partitions};
-use super::transactions::limit_to_stable;
+use super::transactions::{BlockedPartitions, limit_to_stable};
 use super::{RecordSelection, RecordSink, select_decoded};
 use crate::operations::position::{Position, shift};
 use crate::operations::topic_identity::TopicIdentity;
@@ -53,6 +53,7 @@ pub async fn consume(
         since: time(selection.from),
         before: selection.until.and_then(time),
         shortfall: None,
+        blocked: BlockedPartitions::default(),
         identity: TopicIdentity::default(),
         has_fetched: false,
         count: 0,
@@ -91,6 +92,7 @@ struct Consumption<'a> {
     before: Option<i64>,
     /// The reason why records of the selection are missed.
     shortfall: Option<String>,
+    blocked: BlockedPartitions,
     identity: TopicIdentity,
     has_fetched: bool,
     count: u64,
@@ -174,6 +176,9 @@ impl Consumption<'_> {
             self.commit().await?;
             if self.selection.until.is_none() {
                 self.include_added_partitions().await?;
+                if self.selection.committed {
+                    self.blocked.report(self.cluster, &self.leaders, &self.positions).await;
+                }
             }
             self.last_commit = Instant::now();
         }
@@ -392,11 +397,12 @@ impl Consumption<'_> {
                 && self.before.is_none_or(|before| record.timestamp < before);
             match self.selection.decoder {
                 _ if !is_in_time => {}
-                None => found.extend(self.selection.filter.finds(record).then_some(Cow::Borrowed(record))),
-                Some(decoder) => {
-                    let selected = stop
-                        .cancel(select_decoded(self.cluster, decoder, self.selection, record, sink))
-                        .await;
+                None if !self.selection.filter.must_decode(record) => {
+                    found.extend(self.selection.filter.finds(record).then_some(Cow::Borrowed(record)));
+                }
+                _ => {
+                    let selected =
+                        stop.cancel(select_decoded(self.cluster, self.selection, record, sink)).await;
                     decoding =
                         selected.unwrap_or(Err(CommandError::Interrupted)).map(|record| found.extend(record));
                 }

@@ -10,6 +10,61 @@ use tokio::time::{Instant, sleep};
 /// Long enough for the transactions of a healthy application.
 const MAX_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const REMEDY: &str = "to look beyond it, run drave consume --uncommitted";
+
+/// Tells a reader without an end why it gets no records.
+#[derive(Default)]
+pub(crate) struct BlockedPartitions {
+    /// The last stable offsets at which the reader waited during the previous check.
+    waiting: BTreeMap<NamedPartition, i64>,
+    has_warned: bool,
+}
+
+impl BlockedPartitions {
+    pub async fn report(
+        &mut self,
+        cluster: &mut ClusterClient,
+        leaders: &BTreeMap<i32, Vec<NamedPartition>>,
+        positions: &BTreeMap<NamedPartition, i64>,
+    ) {
+        let mut partitions = vec![];
+        for (leader, places) in leaders {
+            partitions.extend(places.iter().map(|place| (place.clone(), *leader)));
+        }
+        // The next fetch meets the same failure, and handles it.
+        let Ok(waiting) = waiting_partitions(cluster, &partitions, positions).await else { return };
+        if let Some(((topic, index), offset)) = self.update(waiting) {
+            warn(&format!(
+                "an open transaction blocks partition {topic}-{index} at offset {offset} until it commits, aborts or \
+                 times out; {REMEDY}"
+            ));
+        }
+    }
+
+    /// Returns a partition that waits at the same offset as before, once for each time that the reader is blocked.
+    fn update(&mut self, waiting: BTreeMap<NamedPartition, i64>) -> Option<(NamedPartition, i64)> {
+        let stuck = waiting.iter().find(|(place, offset)| self.waiting.get(*place) == Some(*offset));
+        let stuck = stuck.map(|(place, offset)| (place.clone(), *offset));
+        let has_warned = std::mem::replace(&mut self.has_warned, stuck.is_some());
+        self.waiting = waiting;
+        if has_warned { None } else { stuck }
+    }
+}
+
+/// The last stable offsets of the partitions whose next record is in or behind an open transaction.
+async fn waiting_partitions(
+    cluster: &mut ClusterClient,
+    partitions: &[(NamedPartition, i32)],
+    positions: &BTreeMap<NamedPartition, i64>,
+) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
+    let ends = cluster.offsets(partitions, OffsetAt::End).await?;
+    let mut stable = cluster.offsets(partitions, OffsetAt::StableEnd).await?;
+    stable.retain(|place, stable| match (positions.get(place), ends.get(place)) {
+        (Some(position), Some(end)) => (*stable..*end).contains(position),
+        _ => false,
+    });
+    Ok(stable)
+}
 
 /// Waits briefly for the transactions before `ends`, and lowers `ends` to the last stable offsets. Returns a message if
 /// this cuts off records. The transactions' own records count only if `is_strict`.
@@ -42,7 +97,7 @@ pub(crate) async fn limit_to_stable(
             if !is_cut {
                 warn(&format!("{why}: its records are omitted"));
             }
-            return Ok(is_cut.then(|| format!("{why} until it commits, aborts or times out")));
+            return Ok(is_cut.then(|| format!("{why} until it commits, aborts or times out; {REMEDY}")));
         }
         sleep(POLL_INTERVAL).await;
     }
@@ -65,4 +120,20 @@ async fn may_hide_records(
         range.start = last.header.next_offset();
     }
     Ok(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transaction_is_reported_once_if_it_outlasts_a_check() {
+        let mut blocked = BlockedPartitions::default();
+        let reports =
+            [Some(1), Some(2), Some(2), Some(2), None, Some(7), Some(7)].map(|stable: Option<i64>| {
+                let waiting = BTreeMap::from_iter(stable.map(|offset| (("orders".to_owned(), 0), offset)));
+                blocked.update(waiting).map(|(_, offset)| offset)
+            });
+        assert_eq!(reports, [None, None, Some(2), None, None, None, Some(7)]);
+    }
 }

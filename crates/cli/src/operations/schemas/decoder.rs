@@ -86,6 +86,15 @@ impl RecordDecoder {
             .is_none_or(|it| it.schema.is_err() && it.read_at.elapsed() > RETRY_INTERVAL)
     }
 
+    pub(crate) fn has_schema(&self, id: SchemaId) -> bool {
+        self.known.lock().get(&id).is_some_and(|known| known.schema.is_ok())
+    }
+
+    /// `None` unless the record is one of a group coordinator.
+    pub(crate) fn group_records_of(&self, record: &ConsumedRecord) -> Option<GroupRecordDecoder> {
+        self.group_records.filter(|_| record.topic == "__consumer_offsets")
+    }
+
     /// A missing or invalid schema concerns just its own records. Any other error can be corrected, so a group must not
     /// read on.
     pub(crate) async fn load(&self, cluster: &mut ClusterClient, id: SchemaId) -> Result<(), CommandError> {
@@ -214,7 +223,7 @@ impl RecordDecoder {
         record: &ConsumedRecord,
     ) -> Result<(ConsumedRecord, PartTypes), CommandError> {
         let (mut decoded, mut types) = (record.clone(), PartTypes::default());
-        let group_records = self.group_records.filter(|_| record.topic == "__consumer_offsets");
+        let group_records = self.group_records_of(record);
         let texts = group_records.and_then(|decode| decode(record.key.as_ref()?, record.value.as_deref()));
         for (part, bytes) in RecordPart::BOTH.into_iter().zip([&mut decoded.key, &mut decoded.value]) {
             let Some(bytes) = bytes else { continue };

@@ -94,10 +94,13 @@ impl CopyArgs {
             while writer.written < limit
                 && let Some(records) = pending.next(cluster).await?
             {
-                let chosen = records
-                    .into_iter()
-                    .filter_map(|record| self.copy_of(place, record, writer, &mut next_offsets));
-                let chosen: Vec<_> = chosen.take(limit - writer.written).collect();
+                let mut chosen = vec![];
+                for record in records {
+                    if writer.written + chosen.len() == limit {
+                        break;
+                    }
+                    chosen.extend(self.copy_of(cluster, place, record, writer, &mut next_offsets).await?);
+                }
                 let chosen: Vec<_> = chosen.iter().map(|(index, record)| (*index, record)).collect();
                 writer.write_to(&chosen).await.map_err(Self::with_remedy)?;
             }
@@ -125,18 +128,19 @@ impl CopyArgs {
     }
 
     /// The index of the destination partition and the record for it, unless the filter excludes the record.
-    fn copy_of(
+    async fn copy_of(
         &self,
+        cluster: &mut ClusterClient,
         place: &NamedPartition,
         (at, stored): (DueRecord, PendingRecord),
         writer: &TopicWriter,
         next_offsets: &mut [i64],
-    ) -> Option<(usize, ConsumedRecord)> {
+    ) -> Result<Option<(usize, ConsumedRecord)>, CommandError> {
         let aside = SetAsideRecord::of(at.due, &stored);
         let (at, original) = aside.clone().map_or((at, stored), |aside| (aside.at, aside.record));
         let mut copy = consumed(place, at, original.due_at(at.due));
-        if !self.search.filter.finds(&copy) {
-            return None;
+        if !self.finds(cluster, &copy).await? {
+            return Ok(None);
         }
         let index = writer.target_of(&copy);
         if let Some(mut aside) = aside {
@@ -145,7 +149,20 @@ impl CopyArgs {
             copy = consumed(place, at, aside.into_stored());
         }
         next_offsets[index] += 1;
-        Some((index, copy))
+        Ok(Some((index, copy)))
+    }
+
+    async fn finds(
+        &self,
+        cluster: &mut ClusterClient,
+        record: &ConsumedRecord,
+    ) -> Result<bool, CommandError> {
+        let Some(decoder) = &self.decoder else {
+            return self.search.filter.decode_and_find(cluster, record).await;
+        };
+        let (text, _) = decoder.decoded(cluster, record).await?;
+        decoder.verdict()?;
+        Ok(self.search.filter.finds_decoded(&text))
     }
 
     fn with_remedy(error: CommandError) -> CommandError {
