@@ -67,6 +67,7 @@ impl AclArgs {
         match self.action {
             AclAction::List => Ok(screen.show(table(cluster.acls().await?))?),
             AclAction::Add(options) => {
+                options.resources.check_prefixes(options.is_denial)?;
                 let acls = options.acls()?;
                 if let Some(why) = unmatchable_acl(&options.principal, &options.host) {
                     screen.warn(format!("warning: these ACLs can match no client: {why}"))?;

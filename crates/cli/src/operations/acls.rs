@@ -6,6 +6,11 @@ use client::{Acl, AclOperation, AclTarget};
 /// The name of the only resource of its kind.
 pub const CLUSTER: &str = "kafka-cluster";
 
+/// Such a name is meant as a prefix, as in `hr.` or `shop-`.
+pub(crate) fn ends_in_separator(name: &str) -> bool {
+    name.ends_with(['.', '-', '_', ':', '/'])
+}
+
 /// Brokers accept such an ACL, but it hardly ever matches a request.
 pub(crate) fn acl_mistakes(acl: &Acl) -> impl Iterator<Item = &'static str> {
     let is_for_producers = matches!(acl.operation, AclOperation::Write | AclOperation::Create);
@@ -14,6 +19,15 @@ pub(crate) fn acl_mistakes(acl: &Acl) -> impl Iterator<Item = &'static str> {
         (
             acl.name.contains('*') && (acl.name != "*" || acl.is_prefix),
             "* is a wildcard only as the whole literal name",
+        ),
+        (
+            !acl.is_prefix && ends_in_separator(&acl.name),
+            "a name that ends in a separator matches only itself: to match all names that start with it, make it a \
+             prefix with --prefix",
+        ),
+        (
+            acl.target == AclTarget::Topic && acl.name.contains(','),
+            "no topic has a comma in its name: add an ACL for each topic, or repeat --topic",
         ),
         (
             acl.target == AclTarget::Group && is_for_producers,

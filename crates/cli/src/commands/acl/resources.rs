@@ -1,6 +1,6 @@
 //! The resources on the command line of `drave acl`, where `--prefix` belongs to the name before it.
 
-use crate::operations::acls::CLUSTER;
+use crate::operations::acls::{CLUSTER, ends_in_separator};
 use crate::terminal::error::CommandError;
 use clap::error::{Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
@@ -122,6 +122,28 @@ fn misplaced() -> Error {
 }
 
 impl AclResources {
+    /// Refuses a literal name that the `--prefix` of another name was probably meant for. A denial is held to more,
+    /// because nobody notices that it denies too little. `acl delete` accepts such names, so that it can remove them.
+    pub(crate) fn check_prefixes(&self, is_denial: bool) -> Result<(), CommandError> {
+        let prefixes = Vec::from_iter(self.0.iter().filter(|it| it.is_prefix).map(|it| &it.name));
+        if prefixes.is_empty() {
+            return Ok(());
+        }
+        for option in &OPTIONS {
+            let literals = self.0.iter().filter(|it| it.target == option.target && !it.is_prefix);
+            for AclResource { name, .. } in literals {
+                if ends_in_separator(name) || (is_denial && prefixes.contains(&name)) {
+                    let words = format!("--{} {name}", option.long);
+                    return Err(CommandError::Usage(format!(
+                        "--prefix applies only to the name before it, so {words} would match only that exact name: \
+                         write {words} --prefix, or add the exact name with a separate command"
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Fails if there is none.
     pub(crate) fn with_cluster(&self, is_cluster: bool) -> Result<Vec<AclResource>, CommandError> {
         let cluster = AclResource { target: AclTarget::Cluster, name: CLUSTER.to_owned(), is_prefix: false };
@@ -139,13 +161,16 @@ impl AclResources {
 mod tests {
     use super::*;
 
-    /// The resources of a command line as `name` or `name*`, or the error.
-    fn parse(line: &str) -> Result<String, String> {
+    fn resources(line: &str) -> Result<AclResources, String> {
         let command = AclResources::augment_args(Command::new("acl").no_binary_name(true));
         let matches = command.try_get_matches_from(line.split(' ')).map_err(|error| error.to_string())?;
-        let resources = AclResources::from_arg_matches(&matches).map_err(|error| error.to_string())?;
+        AclResources::from_arg_matches(&matches).map_err(|error| error.to_string())
+    }
+
+    /// The resources of a command line as `name` or `name*`, or the error.
+    fn parse(line: &str) -> Result<String, String> {
         let text = |resource: &AclResource| resource.name.clone() + if resource.is_prefix { "*" } else { "" };
-        Ok(resources.0.iter().map(text).collect::<Vec<_>>().join(" "))
+        Ok(resources(line)?.0.iter().map(text).collect::<Vec<_>>().join(" "))
     }
 
     #[test]
@@ -158,6 +183,23 @@ mod tests {
             ("--topic=shop- --prefix --prefix", "shop-*"),
         ] {
             assert_eq!(parse(line).as_deref(), Ok(expected), "{line}");
+        }
+    }
+
+    #[test]
+    fn a_name_that_lacks_its_own_prefix_option_is_refused() {
+        for (line, is_denial, remedy) in [
+            ("--topic hr. --group hr. --prefix", false, Some("write --topic hr. --prefix")),
+            ("--topic a --prefix --group shop-", false, Some("write --group shop- --prefix")),
+            ("--topic hr --group hr --prefix", true, Some("write --topic hr --prefix")),
+            ("--topic hr --group hr --prefix", false, None),
+            ("--topic hr. --prefix --group hr. --prefix", true, None),
+            ("--topic hr. --prefix --group readers", true, None),
+            ("--topic hr.", true, None),
+        ] {
+            let refusal = resources(line).unwrap().check_prefixes(is_denial).err().map(|it| it.to_string());
+            assert_eq!(refusal.is_some(), remedy.is_some(), "{line}");
+            assert!(refusal.unwrap_or_default().contains(remedy.unwrap_or_default()), "{line}");
         }
     }
 
