@@ -70,7 +70,7 @@ export async function subject(view, name) {
   const changes = [
     may.includes("Write") && registration(name, formats),
     may.includes("AlterConfigs") && changeForm("Set compatibility", [level], (form) => words("set", given(form))),
-    may.includes("Write") && changeButton("Delete", words("delete"), { isDangerous: true }),
+    may.includes("Delete") && changeButton("Delete", words("delete"), { isDangerous: true }),
   ];
   const content = element("div");
   const part = element("div", {}, content);

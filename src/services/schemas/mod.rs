@@ -220,6 +220,7 @@ impl SchemaRegistry {
             let operation = match permission {
                 SubjectPermission::Read => Operation::Read,
                 SubjectPermission::Write => Operation::Write,
+                SubjectPermission::Delete => Operation::Delete,
                 SubjectPermission::AlterConfigs => Operation::AlterConfigs,
             };
             let (kind, name) =
@@ -236,7 +237,8 @@ impl SchemaRegistry {
         let permits =
             self.broker.config.security.authorizer.is_some().then_some::<SubjectAuthorizer<'_>>(&permits);
         let cluster_id = image.cluster_id.as_deref().unwrap_or_default();
-        work(&RegistryContext { cluster_id, copy: copy_id(&image), permits })
+        let is_protected = |topic: &str| image.configs.is_protected(topic);
+        work(&RegistryContext { cluster_id, copy: copy_id(&image), permits, is_protected: &is_protected })
     }
 }
 

@@ -11,7 +11,7 @@ use schema::{ParsedSchema, SchemaImports, SchemaSource, SchemaType, SubjectVersi
 fn register(state: &mut RegistryState, source: SchemaSource, normalize: bool) -> Option<SchemaSource> {
     let body = serde_json::to_string(&SubjectVersion::from(source)).expect("JSON");
     let request = RegistryRequest::new("POST", format!("/subjects/s/versions?normalize={normalize}"), body);
-    let context = RegistryContext { cluster_id: "", copy: None, permits: None };
+    let context = RegistryContext { cluster_id: "", copy: None, permits: None, is_protected: &|_| false };
     let (response, records) = state.respond(&request, &context);
     records
         .iter()

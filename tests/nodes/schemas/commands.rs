@@ -188,3 +188,15 @@ fn a_search_reads_the_bytes_of_records_that_it_cannot_decode_and_counts_them() {
         assert!(found.status.success() && !found.err.contains("decoded"), "{found}");
     }
 }
+
+#[test]
+fn a_refused_deletion_leaves_the_schema_of_a_protected_topic_active() {
+    let broker = Broker::start(&[REGISTRY]);
+    let user = User::of(&broker.address());
+    user.drave("topic create t --config drave.deletion.protection=true").ok();
+    user.register("t-value", "int");
+    assert!(user.drave("schema delete t-value@1 --permanent --yes").failed().contains("is protected"));
+    user.drave("schema show t-value").ok();
+    user.drave("topic set t drave.deletion.protection=false").ok();
+    user.drave("schema delete t-value@1 --permanent --yes").ok();
+}

@@ -2,8 +2,9 @@
 
 use super::RegistryCode::Forbidden;
 use super::RegistryResult;
-use super::SubjectPermission::{self, Read, Write};
+use super::SubjectPermission::{self, AlterConfigs, Delete, Read, Write};
 use super::routes::RegistryCall;
+use super::settings::IMPORT;
 use std::collections::BTreeMap;
 
 impl RegistryCall<'_> {
@@ -16,10 +17,18 @@ impl RegistryCall<'_> {
         [Read, Write].into_iter().any(|permission| self.permits(permission, Some(topic_of(subject))))
     }
 
+    /// An import repeats the deletions of its source, and deletes the placeholders with which it reserves ids.
+    fn is_importing(&self, subject: &str) -> bool {
+        self.mode(Some(subject)) == IMPORT
+            && self.permits(AlterConfigs, None)
+            && self.permits(Write, Some(topic_of(subject)))
+    }
+
     pub fn authorize(&self, permission: SubjectPermission, subject: Option<&str>) -> RegistryResult<()> {
         let topic = subject.map(topic_of);
         if self.permits(permission, topic)
             || permission == Read && subject.is_some_and(|it| self.may_read(it))
+            || permission == Delete && subject.is_some_and(|it| self.is_importing(it))
         {
             return Ok(());
         }

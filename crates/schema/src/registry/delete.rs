@@ -1,10 +1,12 @@
 //! A soft delete hides versions, whose ids still resolve. A permanent delete can follow it.
 
 use super::RegistryCode::{
-    Referenced, SubjectNotSoftDeleted, SubjectSoftDeleted, VersionNotSoftDeleted, VersionSoftDeleted,
+    NotPermitted, Referenced, SubjectNotSoftDeleted, SubjectSoftDeleted, VersionNotSoftDeleted,
+    VersionSoftDeleted,
 };
 use super::RegistryResult;
 use super::SubjectPermission::AlterConfigs;
+use super::access::topic_of;
 use super::read::unknown_subject;
 use super::records::{CONFIG, DELETE_SUBJECT, MODE, RecordKey, retirement, version_record};
 use super::routes::{RegistryCall, reply};
@@ -17,6 +19,7 @@ impl RegistryCall<'_> {
     pub(crate) fn delete_subject(&mut self, subject: &str) -> RegistryResult<String> {
         let state = self.state;
         let last = state.versions(subject).next_back().ok_or_else(|| unknown_subject(subject))?.number;
+        self.check_unprotected(subject)?;
         let is_permanent = self.flag("permanent");
         match (is_permanent, state.live_versions(subject).next()) {
             (true, Some(_)) => {
@@ -45,6 +48,10 @@ impl RegistryCall<'_> {
     pub fn delete_version(&mut self, subject: &str, wanted: &str) -> RegistryResult<String> {
         let (state, version) = (self.state, self.find_version(subject, wanted, |_| true)?);
         let number = version.number;
+        // A soft-deleted version still decodes records, and a subject may need the deletion in order to evolve.
+        if self.flag("permanent") {
+            self.check_unprotected(subject)?;
+        }
         match (self.flag("permanent"), version.is_deleted) {
             (true, false) => {
                 return Err(VersionNotSoftDeleted
@@ -63,6 +70,24 @@ impl RegistryCall<'_> {
             self.records.push(version_record(subject, deleted, schema.guid, schema.source.clone()));
         }
         reply(number)
+    }
+
+    /// The records of a topic use its own subjects, and those for which they are aliases.
+    fn check_unprotected(&self, subject: &str) -> RegistryResult<()> {
+        let aliases = self.state.configured_subjects().filter(|name| self.state.unaliased(name) == subject);
+        for name in aliases.chain([subject]) {
+            // `TopicRecordNameStrategy` appends the name of a type, which has no hyphen.
+            let before_type = name.rsplit_once('-').map_or(name, |(topic, _)| topic);
+            for topic in [topic_of(name), before_type] {
+                if (self.context.is_protected)(topic) {
+                    return Err(NotPermitted.because(format!(
+                        "Topic '{topic}' is protected, and its records may use subject '{subject}': set \
+                         drave.deletion.protection=false on the topic first"
+                    )));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A soft-deleted schema still decodes records, so its references must not be deleted permanently.

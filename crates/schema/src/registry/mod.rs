@@ -58,6 +58,7 @@ pub struct RegistryResponse {
 pub enum SubjectPermission {
     Read,
     Write,
+    Delete,
     AlterConfigs,
 }
 
@@ -68,6 +69,8 @@ pub struct RegistryContext<'a> {
     pub copy: Option<Uuid>,
     /// `None` without an authorizer.
     pub permits: Option<SubjectAuthorizer<'a>>,
+    /// Whether a topic has deletion protection.
+    pub is_protected: &'a dyn Fn(&str) -> bool,
 }
 
 /// Checks a permission on a topic, or without one, on the cluster.

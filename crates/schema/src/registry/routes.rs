@@ -1,7 +1,7 @@
 //! Finds the handler of a request, and checks the user's permission.
 
 use super::RegistryCode::{BadRequest, InvalidSubject, NotPermitted, Timeout, UnknownPath, WrongMethod};
-use super::SubjectPermission::{self, AlterConfigs, Read, Write};
+use super::SubjectPermission::{self, AlterConfigs, Delete, Read, Write};
 use super::records::{is_in_context, retirement};
 use super::{
     RegistryContext, RegistryRequest, RegistryResponse, RegistryResult, RegistryState, SchemaRecord,
@@ -111,9 +111,9 @@ impl<'a> RegistryCall<'a> {
             ("POST", ["compatibility", "subjects", name, "versions", version @ ..]) if version.len() <= 1 => {
                 self.test_compatibility(self.subject(name, Read)?, version.first().copied())
             }
-            ("DELETE", ["subjects", name]) => self.delete_subject(self.subject(name, Write)?),
+            ("DELETE", ["subjects", name]) => self.delete_subject(self.subject(name, Delete)?),
             ("DELETE", ["subjects", name, "versions", version]) => {
-                self.delete_version(self.subject(name, Write)?, version)
+                self.delete_version(self.subject(name, Delete)?, version)
             }
             (_, [kind @ ("config" | "mode"), name @ ..]) if name.len() <= 1 => {
                 self.route_setting(kind, name.first().map(|name| checked_subject(name)).transpose()?)

@@ -235,13 +235,23 @@ impl SchemaDeletionArgs {
             format!("Delete {what}? Records that use it can still be decoded, but fail schema validation.")
         };
         screen.confirm(&visible(&question), self.yes)?;
-        match registry.call("DELETE", target.clone(), Value::Null).await {
+        let permanent = format!("{target}?permanent=true");
+        if self.permanent {
+            // A refusal, as for a protected topic, must come before the soft deletion.
+            match registry.call("DELETE", permanent.clone(), Value::Null).await {
+                Err(CommandError::Registry(it))
+                    if it.is(RegistryCode::SubjectNotSoftDeleted)
+                        || it.is(RegistryCode::VersionNotSoftDeleted) => {}
+                outcome => return outcome.map(drop),
+            }
+        }
+        match registry.call("DELETE", target, Value::Null).await {
             Err(CommandError::Registry(it))
                 if it.is(RegistryCode::SubjectSoftDeleted) || it.is(RegistryCode::VersionSoftDeleted) => {}
             outcome => drop(outcome?),
         }
         if self.permanent {
-            let outcome = registry.call("DELETE", target + "?permanent=true", Value::Null).await;
+            let outcome = registry.call("DELETE", permanent, Value::Null).await;
             outcome.map_err(|error| error.with_advice("it is only soft-deleted".into()))?;
         }
         Ok(())

@@ -109,7 +109,7 @@ impl RegistryCopy {
                 RegistryCode::SchemaTooLarge.because(format!("it exceeds {} MiB", MAX_BODY_BYTES >> 20)),
             );
         }
-        let context = RegistryContext { cluster_id: "", copy: None, permits: None };
+        let context = RegistryContext { cluster_id: "", copy: None, permits: None, is_protected: &|_| false };
         let (response, records) = self.state.respond(&request, &context);
         records.iter().for_each(|record| self.apply(&record.key, record.value.as_deref()));
         serde_json::from_str(&response.body).ok().filter(|_| ImportStep::fails(method, response.status))

@@ -115,11 +115,48 @@ fn a_producer_changes_neither_the_highest_id_nor_settings() {
         r#"POST /subjects/t/versions {{"schema":"\"long\"","id":2147483647}} => 40301
         POST /subjects/t-key/versions {{"schema":"\"long\"","id":5,"guid":"{}"}} => 40301
         POST /subjects/t-key/versions {{"schema":"\"long\"","id":5}} => {{"id":5}}
-        DELETE /subjects/t => [1]
-        DELETE /subjects/t?permanent=true => [1]
-        GET /config/t => FULL"#,
+        DELETE /subjects/t => Delete permission on topic t
+        DELETE /subjects/t/versions/1 => 40301"#,
         Uuid::max()
     ));
+    registry.permission = Some((SubjectPermission::Delete, "t"));
+    registry.play("DELETE /subjects/t => [1]\nDELETE /subjects/t?permanent=true => [1]");
+    registry.permission = None;
+    registry.play("GET /config/t => FULL");
+}
+
+#[test]
+fn an_import_needs_no_permission_to_delete() {
+    let mut registry = Registry::default();
+    registry.play("POST /subjects/t/versions int => 1");
+    let permits = |permission: SubjectPermission, _: Option<&str>| permission != SubjectPermission::Delete;
+    let context =
+        RegistryContext { cluster_id: "", copy: None, permits: Some(&permits), is_protected: &|_| false };
+    let request = RegistryRequest::new("DELETE", "/subjects/t/versions/1".into(), String::new());
+    assert_eq!(registry.state.respond(&request, &context).0.status, 403);
+    registry.play(r#"PUT /mode?force=true {"mode":"IMPORT"} => IMPORT"#);
+    assert_eq!(registry.state.respond(&request, &context).0.status, 200);
+}
+
+#[test]
+fn a_protected_topic_keeps_the_schemas_of_its_records() {
+    let mut registry = Registry { protected: Some("t"), ..Registry::default() };
+    registry.play(
+        r#"POST /subjects/t-value/versions int => 1
+        DELETE /subjects/t-value => Topic 't' is protected
+        DELETE /subjects/t-value/versions/1?permanent=true => Topic 't' is protected
+        DELETE /subjects/t-value/versions/1 => 1
+        DELETE /subjects/t-value/versions/1?permanent=true => Topic 't' is protected
+        DELETE /subjects/t-value?permanent=true => Topic 't' is protected
+        GET /schemas/ids/1 => int
+        POST /subjects/t-shop.Order/versions long => 2
+        DELETE /subjects/t-shop.Order => Topic 't' is protected
+        POST /subjects/shared/versions string => 3
+        PUT /config/t-key {"alias":"shared"} => shared
+        DELETE /subjects/shared => Topic 't' is protected
+        POST /subjects/t-eu-value/versions bytes => 4
+        DELETE /subjects/t-eu-value => [1]"#,
+    );
 }
 
 #[test]
@@ -227,7 +264,8 @@ fn many_indirect_references_are_slow_work_but_no_comparison() {
     let mut registry = Registry::default();
     registry.play(WITH_REFERENCES);
     let permits = |_: SubjectPermission, topic: Option<&str>| topic == Some("t");
-    let context = RegistryContext { cluster_id: "", copy: None, permits: Some(&permits) };
+    let context =
+        RegistryContext { cluster_id: "", copy: None, permits: Some(&permits), is_protected: &|_| false };
     for (count, status) in [(1, Some(404)), (500, None), (501, Some(422))] {
         let references = vec![json!({"name": "City", "subject": "city", "version": 1}); count];
         let body = json!({"schema": "[]", "references": references}).to_string();
@@ -244,7 +282,7 @@ fn many_indirect_references_are_slow_work_but_no_comparison() {
 fn only_a_comparison_is_left_to_the_slow_path() {
     let mut registry = Registry::default();
     registry.play("POST /subjects/a/versions int => 1");
-    let context = RegistryContext { cluster_id: "", copy: None, permits: None };
+    let context = RegistryContext { cluster_id: "", copy: None, permits: None, is_protected: &|_| false };
     for (target, kind, is_quick) in [
         ("/subjects/a", "long", true),
         ("/subjects/a/versions", "int", true),

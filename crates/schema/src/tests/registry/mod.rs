@@ -19,6 +19,8 @@ struct Registry {
     copy: Option<Uuid>,
     /// `None` permits everything.
     permission: Option<(SubjectPermission, &'static str)>,
+    /// The topic with deletion protection.
+    protected: Option<&'static str>,
 }
 
 impl Registry {
@@ -38,9 +40,14 @@ impl Registry {
         let permits = |wanted, topic: Option<&str>| {
             self.permission.is_none_or(|it| (it.0, Some(it.1)) == (wanted, topic))
         };
-        let (response, records) = self
-            .state
-            .respond(&request, &RegistryContext { cluster_id: "", copy: self.copy, permits: Some(&permits) });
+        let is_protected = |topic: &str| self.protected == Some(topic);
+        let context = RegistryContext {
+            cluster_id: "",
+            copy: self.copy,
+            permits: Some(&permits),
+            is_protected: &is_protected,
+        };
+        let (response, records) = self.state.respond(&request, &context);
         records.into_iter().for_each(|record| self.append(record));
         response
     }
@@ -165,7 +172,7 @@ fn a_descriptor_is_returned_as_it_was_registered() {
     let descriptor = crate::tests::parse(crate::SchemaType::Protobuf, "message M {}").serialized().unwrap();
     let body = json!({"schemaType": "PROTOBUF", "schema": descriptor}).to_string();
     let request = RegistryRequest::new("POST", "/subjects/s/versions".into(), body);
-    let context = RegistryContext { cluster_id: "", copy: None, permits: None };
+    let context = RegistryContext { cluster_id: "", copy: None, permits: None, is_protected: &|_| false };
     assert!(RegistryState::default().respond(&request, &context).0.body.contains(&descriptor));
 }
 
