@@ -4,8 +4,8 @@
 //!  tracing, panics, start errors ─► queue (bounded, the oldest lines are dropped) ─► the thread ─► stderr
 //! ```
 
-use common::USER_ACTION;
 use common::audit::{AUDIT_TARGET, CHANGE_FIELD, LOST_AUDIT_LINES};
+use common::{SECRET_EVENT, USER_ACTION};
 use rustix::event::{PollFd, PollFlags, poll};
 use std::collections::VecDeque;
 use std::fmt;
@@ -44,7 +44,7 @@ pub fn write(line: &[u8]) {
     LOG.push(line, LineKind::Plain);
 }
 
-/// The newest lines, also those that stderr has not accepted.
+/// The newest lines, also those that stderr has not accepted, without the events that are named [`SECRET_EVENT`].
 pub fn recent() -> String {
     LOG.recent(|_| true)
 }
@@ -69,6 +69,8 @@ enum LineKind {
     #[default]
     Plain,
     UserAction,
+    /// It is never among the recent lines, which other machines can read.
+    Secret,
     /// An event of the audit log, other than a change.
     Audit,
     Change,
@@ -86,6 +88,7 @@ impl MakeWriter<'_> for Events {
             AUDIT_TARGET if event.fields().field(CHANGE_FIELD).is_some() => LineKind::Change,
             AUDIT_TARGET => LineKind::Audit,
             _ if event.name() == USER_ACTION => LineKind::UserAction,
+            _ if event.name() == SECRET_EVENT => LineKind::Secret,
             _ => LineKind::Plain,
         })
     }
@@ -292,7 +295,9 @@ impl Queue {
         self.count += 1;
         let line = Line { text, kind, number: self.count };
         let recent = if kind == LineKind::Plain { &mut self.recent } else { &mut self.recent_actions };
-        recent.push(line.clone());
+        if kind != LineKind::Secret {
+            recent.push(line.clone());
+        }
         while recent.bytes > RECENT_BYTES {
             recent.pop();
         }

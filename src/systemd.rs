@@ -31,7 +31,8 @@ pub struct StartStatus;
 
 impl<S: Subscriber> Layer<S> for StartStatus {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        if !IS_READY.load(Ordering::Relaxed) {
+        // Every local account can read the status.
+        if !IS_READY.load(Ordering::Relaxed) && event.metadata().name() != common::SECRET_EVENT {
             let mut message = Message::default();
             event.record(&mut message);
             let _ = sd_notify::notify(&[NotifyState::Status(&message.0)]);

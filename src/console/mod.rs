@@ -143,7 +143,7 @@ impl Console {
 
     /// The node serves clients from now on. Logs the link to the console.
     pub fn serving(&self, node: Node) {
-        self.link(&node).inspect(|link| tracing::info!("console: {link}"));
+        self.link(&node).inspect(|link| tracing::info!(name: common::SECRET_EVENT, "console: {link}"));
         // The node serves only once.
         let _ = self.0.node.set(node);
     }

@@ -20,3 +20,6 @@ pub mod types;
 /// The `name` of log events about a user's change or denied request. They contain that user's resources and settings,
 /// so only administrators get them in a report.
 pub const USER_ACTION: &str = "user action";
+
+/// The `name` of log events that contain a secret for the operator. They go only to the node's standard error.
+pub const SECRET_EVENT: &str = "secret";

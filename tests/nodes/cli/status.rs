@@ -158,7 +158,11 @@ fn delays_are_shown_for_each_cause() {
 
 #[test]
 fn a_bundle_has_settings_metrics_and_logs_without_secrets() {
-    let broker = Broker::start(&[("delegation.token.secret.key", "a-secret-key")]);
+    let broker = Broker::start(&[
+        ("delegation.token.secret.key", "a-secret-key"),
+        ("drave.http.listeners", "127.0.0.1:0"),
+    ]);
+    wait_until("the operator sees the console's link", || broker.log().contains("/console/#key="));
     let user = User::of(&broker.address());
     user.drave("topic create orders --config retention.ms=7d").ok();
     let archive = user.home.path().join("bundle.tar.gz").display().to_string();
@@ -170,7 +174,7 @@ fn a_bundle_has_settings_metrics_and_logs_without_secrets() {
     {
         assert!(texts.contains(text), "{text}");
     }
-    assert!(!texts.contains("a-secret-key"));
+    assert!(!texts.contains("a-secret-key") && !texts.contains("#key="));
 }
 
 #[test]
