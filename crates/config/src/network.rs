@@ -6,8 +6,10 @@ use super::listeners::{
 };
 use super::read::ConfigReader;
 use super::security::{SecuredListeners, SecurityConfig};
+use super::sources::is_image;
+use std::net::IpAddr;
 
-const ALL_INTERFACES: &str = "PLAINTEXT://:9092";
+const DEFAULT_PORT: u16 = 9092;
 
 pub(super) struct NetworkConfig {
     pub listeners: Vec<Listener>,
@@ -25,7 +27,9 @@ impl NetworkConfig {
         let map = protocol_map(read, &controller_names)?;
         let advertised_setting = advertised_setting(read, &map, host_name)?;
         let listeners = match &advertised_setting {
-            Some(advertised_setting) if !read.is_set("listeners") => listeners_for(advertised_setting, &map)?,
+            Some(advertised_setting) if !read.is_set("listeners") => {
+                listeners_for(advertised_setting, is_image())
+            }
             _ => parse("listeners", &read.list("listeners"), &map)?,
         };
         check_addresses(&listeners)?;
@@ -95,16 +99,28 @@ fn advertised_setting(
     Ok(Some(advertised_setting))
 }
 
-/// The listeners of a broker that sets only `advertised.listeners`: Kafka's default if PLAINTEXT is the only one, as
-/// its port may be forwarded, otherwise the advertised names and ports on all interfaces.
-fn listeners_for(
-    advertised_setting: &[Listener],
-    map: &ProtocolMap,
-) -> Result<Vec<Listener>, InvalidSetting> {
-    match advertised_setting {
-        [only] if only.name == "PLAINTEXT" => parse("listeners", &[ALL_INTERFACES.into()], map),
-        _ => Ok(advertised_setting.iter().map(|listener| at_host(listener, "")).collect()),
+/// The listeners of a broker that sets only `advertised.listeners`. They are on all interfaces, unless only loopback
+/// addresses are advertised. In an image, those are the host's, whose published ports arrive on another interface.
+fn listeners_for(advertised: &[Listener], is_image: bool) -> Vec<Listener> {
+    let is_local = !is_image && advertised.iter().all(|listener| is_loopback(&listener.address.host));
+    let mut listeners = advertised.to_vec();
+    if !is_local {
+        listeners.iter_mut().for_each(|listener| listener.address.host.clear());
     }
+    // Kafka binds its default port, to which the advertised one may be forwarded.
+    if let [only] = listeners.as_mut_slice()
+        && only.name == "PLAINTEXT"
+    {
+        only.address.port = DEFAULT_PORT;
+    }
+    listeners
+}
+
+fn is_loopback(host: &str) -> bool {
+    let name = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
+    name == "localhost"
+        || name.ends_with(".localhost")
+        || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 fn at_host(listener: &Listener, host: &str) -> Listener {
@@ -249,4 +265,24 @@ fn inter_broker_name(
 
 fn upper(names: Vec<String>) -> Vec<String> {
     names.into_iter().flat_map(|name| split_list(&name.to_uppercase())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn loopback_addresses_are_bound_as_advertised_outside_an_image() {
+        let map = ProtocolMap::parse("PLAINTEXT:PLAINTEXT,B:PLAINTEXT", &[]).unwrap();
+        for (advertised, is_image, expected) in [
+            ("PLAINTEXT://localhost:19092", false, "localhost:9092"),
+            ("PLAINTEXT://localhost:19092", true, ":9092"),
+            ("PLAINTEXT://127.0.0.2:1,B://[::1]:2", false, "127.0.0.2:1 [::1]:2"),
+            ("PLAINTEXT://localhost:1,B://node1:2", false, ":1 :2"),
+        ] {
+            let advertised = parse("advertised.listeners", &split_list(advertised), &map).unwrap();
+            let bound = listeners_for(&advertised, is_image);
+            assert_eq!(Vec::from_iter(bound.iter().map(|it| it.address.to_string())).join(" "), expected);
+        }
+    }
 }

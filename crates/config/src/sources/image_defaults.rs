@@ -8,6 +8,11 @@ use std::path::Path;
 
 const PREFIX: &str = "DRAVE_DEFAULT_";
 
+/// Whether this process runs in a container image of Drave. Each of them has such defaults.
+pub(crate) fn is_image() -> bool {
+    std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(PREFIX.as_bytes()))
+}
+
 /// Adds the defaults to `settings`, which are sorted from the weakest source to the strongest. Returns a warning.
 pub(crate) fn add_image_defaults(
     settings: &mut Vec<Setting>,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use properties::Property;
 
 pub(super) use environment::{cluster_id, from_environment};
-pub(super) use image_defaults::add_image_defaults;
+pub(super) use image_defaults::{add_image_defaults, is_image};
 pub use image_secrets::kerberos_file;
 pub(super) use image_secrets::{ignored_java_properties, jaas_file};
 pub(super) use providers::{PROVIDERS, Providers};
