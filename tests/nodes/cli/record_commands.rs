@@ -38,9 +38,11 @@ fn old_records_survive_imports_and_copies() {
     user.drave("topic copy old new").ok();
     assert_eq!(export("new"), EXPORT);
     assert!(user.drave("config show topic new").ok().contains("7654321"));
-    assert_fails(user.run("drave", &["produce", "lines"], EXPORT), "topic set lines retention.ms=-1");
+    user.run("drave", &["produce", "lines"], EXPORT).ok();
+    user.drave("topic create tiny -c retention.bytes=1").ok();
+    assert_fails(user.run("drave", &["produce", "tiny"], EXPORT), "topic set tiny retention.bytes=-1");
     for (topic, setting) in [
-        ("brief", "retention.ms=60000"),
+        ("brief", "retention.bytes=1"),
         ("keyed", "cleanup.policy=compact"),
         ("small", "max.message.bytes=70"),
     ] {

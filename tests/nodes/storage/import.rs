@@ -145,11 +145,9 @@ fn records_that_cannot_be_copied_are_named_and_do_not_stop_the_others() {
     let said = import(&old.data(), &address).failed();
     let last = said.lines().last().unwrap();
     assert!(last.contains("busy-0 (the target partition contains different records"), "{last}");
-    assert!(last.contains("drave topic set expiring retention.ms=-1"), "{last}");
     assert!(last.contains("drave topic set large max.message.bytes=20000"), "{last}");
     let counts = |topic| contents(&address, topic).len();
-    assert_eq!(["busy", "expiring", "good", "large"].map(counts), [1, 0, 2, 0]);
-    drave(&address, "topic set expiring retention.ms=-1").ok();
+    assert_eq!(["busy", "expiring", "good", "large"].map(counts), [1, 3, 2, 0]);
     drave(&address, "topic set large max.message.bytes=3000000").ok();
     drave(&address, "topic delete busy --yes").ok();
     import(&old.data(), &address).ok();

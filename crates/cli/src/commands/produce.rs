@@ -43,7 +43,7 @@ pub struct ProduceArgs {
     /// Partitions JSON records by key. By default they keep their partition if it exists in the topic
     #[arg(long, conflicts_with = "partition")]
     repartition: bool,
-    /// Imports JSON records even if the topic's retention will delete them
+    /// Imports JSON records even if the topic's settings would delete or reject them
     #[arg(long)]
     force: bool,
     /// How long to retry while a queue is full or there are too few in-sync replicas. Defaults to 10s

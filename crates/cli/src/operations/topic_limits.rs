@@ -67,7 +67,6 @@ impl TopicLimits {
     /// The value of a limit, if it is in effect.
     pub fn limit(&self, key: &str) -> Option<i64> {
         let limit = match key {
-            _ if key == TopicSetting::RETENTION_MS.name => self.policy.retention.ms?,
             _ if key == TopicSetting::RETENTION_BYTES.name => self.policy.retention.bytes?,
             BEFORE_MAX | AFTER_MAX if self.has(TIMESTAMP_TYPE, "LogAppendTime") => return None,
             _ => self.values.get(key)?.trim().parse().ok()?,
@@ -85,7 +84,6 @@ impl TopicLimits {
         let (oldest, newest) = records.times.unwrap_or((now, now));
         let largest = records.largest_batch as i64;
         let demands = [
-            (TopicSetting::RETENTION_MS.name, now - oldest, -1),
             (TopicSetting::RETENTION_BYTES.name, records.partition_bytes as i64, -1),
             (TopicSetting::MAX_MESSAGE_BYTES.name, largest, largest),
             (BEFORE_MAX, now - oldest, i64::MAX),

@@ -55,7 +55,7 @@ pub(crate) struct SendOptions {
     pub wait: Duration,
     /// Ignores the partitions of exported records.
     pub repartition: bool,
-    /// Imports records even if retention will delete them.
+    /// Imports records even if the topic's settings would delete or reject them.
     pub force: bool,
     pub encoders: Vec<PartEncoder>,
     pub warnings: Vec<RecordWarning>,
@@ -201,7 +201,7 @@ impl<'a> LineProducer<'a> {
         }));
     }
 
-    /// Refuses exported records that the topic would delete or reject because of their age or volume.
+    /// Refuses exported records that the topic would delete for their volume, or reject for their timestamps.
     fn check_import(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
         let mut extent = RecordExtent::default();
         for (line, record) in records {
