@@ -55,6 +55,8 @@ pub struct Segment {
     latest: Mutex<LatestTimestamp>,
     /// The lowest among the batches' latest timestamps. `i64::MIN` unless the segment was empty when it was opened.
     pub(crate) earliest: AtomicI64,
+    /// No data batch has a record below this offset.
+    pub(crate) erased_end: AtomicI64,
     /// The open log file, if the file cache or any reader holds it.
     opened: Mutex<Option<Weak<dyn File>>>,
     /// Positions of the most recent batches.
@@ -101,6 +103,7 @@ impl Segment {
             aborted_outline: Mutex::new(None),
             latest: Mutex::default(),
             earliest: AtomicI64::new(if len == 0 { i64::MAX } else { i64::MIN }),
+            erased_end: AtomicI64::new(base_offset),
             opened: Mutex::new(None),
             recent: Recent::default(),
             tail: TailCache::default(),

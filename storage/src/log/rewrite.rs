@@ -1,5 +1,5 @@
-//! Replaces a sealed segment by new files with the batches that a repair has collected, or adds the remote
-//! records of a tiered log before its first segment.
+//! Replaces a sealed segment by new files with the batches that a repair has collected or an erasure has left,
+//! or adds the remote records of a tiered log before its first segment.
 //!
 //! ```text
 //!   write and sync the new files ─► under the lock: remove the old indexes, rename the log file, rename the indexes
@@ -10,8 +10,10 @@ use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use super::append::marker_of;
+use super::erase::{ErasureDue, SegmentErasure, has_records_below};
 use super::error::LogError;
 use super::lost_markers::LostMarker;
 use super::reader::LogReader;
@@ -28,7 +30,8 @@ use crate::segment::Segment;
 use crate::segment::builder::SegmentBuilder;
 use crate::segment::directory::if_exists;
 use crate::segment::health::AbortedIndex;
-use crate::segment::names::{LOG, OFFSET_INDEX, REPAIRED, TIME_INDEX, TXN_INDEX, file_name};
+use crate::segment::names::{ERASED, LOG, OFFSET_INDEX, REPAIRED, TIME_INDEX, TXN_INDEX, file_name};
+use crate::time::{Now, Wall};
 
 /// Damaged bytes up to this length are kept for an administrator until their loss is accepted.
 const MAX_KEPT_BYTES: u64 = 16 << 20;
@@ -40,7 +43,9 @@ pub struct SegmentRewrite {
     reader: LogReader,
     view: Arc<LogView>,
     /// The segment that the new ones replace or precede.
-    source: Arc<Segment>,
+    pub(super) source: Arc<Segment>,
+    /// Ends the names of the new files.
+    suffix: &'static str,
     /// The directory of the new files. The log may move to another one meanwhile.
     path: PathBuf,
     config: LogConfig,
@@ -78,6 +83,27 @@ impl LogReader {
         Ok(Some(SegmentRewrite { known_aborted, ..self.new_rewrite(view, source, offsets, state, config) }))
     }
 
+    /// Whether the files of the first segment have records below `offset`. Blocks.
+    pub fn stores_records_below(&self, offset: Offset) -> Result<bool, LogError> {
+        has_records_below(&self.view(), offset)
+    }
+
+    /// Begins to write the first segment without its records below `start`. `None` unless it is sealed and intact, and
+    /// the log starts within it, at or above that offset. Blocks.
+    pub fn erase(&self, start: Offset, config: LogConfig) -> Result<Option<SegmentErasure>, LogError> {
+        let view = self.view();
+        let offsets = view.segments[0].base_offset()..view.end_offset_of(0);
+        if !(start..offsets.end).contains(&view.log_start_offset) || view.segments[0].needs_repair() {
+            return Ok(None);
+        }
+        // A batch can grow when it is compressed again, but only a single new segment replaces the old one atomically.
+        let config = LogConfig { segment_bytes: u32::MAX, ..config };
+        let Some(rewrite) = self.rewrite(offsets.clone(), config)? else { return Ok(None) };
+        let batches = rewrite.view.batches(rewrite.view.segment_of(offsets.start), offsets.start)?;
+        let rewrite = SegmentRewrite { suffix: ERASED, ..rewrite };
+        Ok(Some(SegmentErasure { shared: self.shared().clone(), batches, start, rewrite }))
+    }
+
     /// Receives the records that `view` has only in object storage, for [`LogWriter::prepend`].
     pub fn rewrite_remote(&self, view: Arc<LogView>, config: LogConfig) -> SegmentRewrite {
         let offsets = view.log_start_offset..view.local_log_start_offset();
@@ -96,6 +122,7 @@ impl LogReader {
     ) -> SegmentRewrite {
         SegmentRewrite {
             known_aborted: None,
+            suffix: REPAIRED,
             source,
             reader: self.clone(),
             view,
@@ -233,7 +260,7 @@ impl SegmentRewrite {
             Some(builder) => builder,
             None => {
                 self.created.push(self.rest.start);
-                SegmentBuilder::create(self.source.dir(), self.rest.start, REPAIRED, &self.config)?
+                SegmentBuilder::create(self.source.dir(), self.rest.start, self.suffix, &self.config)?
             }
         };
         Ok(self.current.insert(builder))
@@ -261,7 +288,7 @@ impl SegmentRewrite {
         for base in &self.created {
             for kind in [LOG, OFFSET_INDEX, TIME_INDEX, TXN_INDEX] {
                 // The next start removes any that remain.
-                let _ = self.source.dir().remove_file(&(file_name(*base, kind) + REPAIRED));
+                let _ = self.source.dir().remove_file(&(file_name(*base, kind) + self.suffix));
             }
         }
     }
@@ -279,7 +306,7 @@ impl LogWriter {
         self.change_files(|log| {
             rewrite.source.mark_removed();
             // The first one last, because it replaces the source.
-            rewrite.done.iter().rev().try_for_each(|segment| move_into_place(segment))?;
+            rewrite.done.iter().rev().try_for_each(|segment| move_into_place(segment, rewrite.suffix))?;
             if !rewrite.created.contains(&rewrite.source.base_offset()) {
                 for name in rewrite.source.file_names() {
                     if_exists(log.shared.dir.remove_file(&name))?;
@@ -290,6 +317,38 @@ impl LogWriter {
             log.restore_epochs(rewrite)
         })?;
         Ok(true)
+    }
+
+    /// Notes the time at which the log start offset is first seen. Returns whether the first segment may have to be
+    /// sealed or erased.
+    pub fn note_log_start(&mut self, now: Wall) -> bool {
+        self.deletion_times.note(&self.shared.dir, self.log_start_offset, now);
+        let ErasureDue { seal_below, erase_below } = self.deletion_times.due;
+        self.segments[0].erased_end.load(Relaxed)
+            < if self.segments.len() == 1 { seal_below } else { erase_below }
+    }
+
+    /// As of the last [`Self::note_log_start`].
+    pub fn erasure_due(&self) -> ErasureDue {
+        self.deletion_times.due
+    }
+
+    /// Rolls the active segment if it has batches below `offset`.
+    pub fn seal_below(&mut self, offset: Offset, now: Now) -> Result<(), LogError> {
+        self.check_alive()?;
+        let is_due = self.active.len() > 0 && self.active.segment.base_offset() < offset;
+        if is_due { self.roll(now) } else { Ok(()) }
+    }
+
+    /// Like [`Self::install_rewrite`], after the last step of an erasure.
+    #[expect(clippy::disallowed_methods, reason = "the ban applies to the callers of this method")]
+    pub fn install_erasure(&mut self, erasure: &SegmentErasure) -> Result<bool, LogError> {
+        // A truncation may have lowered the start.
+        if self.log_start_offset < erasure.start {
+            return Ok(false);
+        }
+        erasure.rewrite.done.iter().for_each(|segment| segment.erased_end.store(erasure.start, Relaxed));
+        self.install_rewrite(&erasure.rewrite)
     }
 
     /// Installs the finished result of [`LogReader::rewrite_remote`] durably. Returns `false` if it does not fit the
@@ -304,7 +363,7 @@ impl LogWriter {
         self.raise_purged_end(end)?;
         self.change_files(|log| {
             for segment in rewrite.done.iter().rev() {
-                move_into_place(segment)?;
+                move_into_place(segment, rewrite.suffix)?;
                 log.shared.dir.sync()?;
             }
             Arc::make_mut(&mut log.segments).splice(..0, rewrite.done.iter().cloned());
@@ -326,14 +385,14 @@ impl LogWriter {
     }
 }
 
-fn move_into_place(segment: &Segment) -> io::Result<()> {
+fn move_into_place(segment: &Segment, suffix: &str) -> io::Result<()> {
     let (dir, base) = (segment.dir(), segment.base_offset());
     for kind in [OFFSET_INDEX, TIME_INDEX, TXN_INDEX] {
         if_exists(dir.remove_file(&file_name(base, kind)))?;
     }
     for kind in [LOG, TXN_INDEX, TIME_INDEX, OFFSET_INDEX] {
         let name = file_name(base, kind);
-        let renamed = dir.rename_file(&format!("{name}{REPAIRED}"), &name);
+        let renamed = dir.rename_file(&format!("{name}{suffix}"), &name);
         if kind == TXN_INDEX { _ = if_exists(renamed)? } else { renamed? }
     }
     Ok(())

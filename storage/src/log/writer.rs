@@ -11,6 +11,7 @@ use crate::segment::health::AbortedIndex;
 
 use super::active::Active;
 use super::durable::{DurableEnd, EndPosition};
+use super::erase::DeletionTimes;
 use super::error::LogError;
 use super::expiry_file::ExpiryFile;
 use super::reader::LogReader;
@@ -41,6 +42,7 @@ pub struct LogWriter {
     pub(super) lacks_producer_state: bool,
     pub(super) pending: Pending,
     pub(super) removed: Vec<Removed>,
+    pub(super) deletion_times: DeletionTimes,
     /// Everything below is compacted.
     pub(super) compacted_end: Offset,
     /// See `purged`. At most the stored offset, and `None` without one.
@@ -92,6 +94,7 @@ impl LogWriter {
             lacks_producer_state: !is_complete,
             pending,
             removed: Vec::new(),
+            deletion_times: DeletionTimes::default(),
             compacted_end: 0,
             purged_end: None,
             cleaner_end: None,

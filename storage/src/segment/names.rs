@@ -18,6 +18,8 @@ pub(crate) const CLEANED: &str = ".cleaned";
 pub(crate) const SWAP: &str = ".swap";
 /// Suffix of files that a repair is writing. Every release, and Kafka, deletes them at startup.
 pub(crate) const REPAIRED: &str = ".repaired.deleted";
+/// Like [`REPAIRED`], for an erasure, which may run beside a repair.
+pub(crate) const ERASED: &str = ".erased.deleted";
 
 pub(crate) fn file_name(offset: Offset, kind: &str) -> String {
     format!("{offset:020}.{kind}")

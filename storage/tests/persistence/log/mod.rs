@@ -5,6 +5,7 @@ mod append;
 mod compact;
 mod compacted_recovery;
 mod epochs;
+mod erase;
 mod expired_producers;
 mod expiry;
 mod fixture;

@@ -45,6 +45,8 @@ enum Step {
     ReleaseJournal,
     /// Deletes the records of all ended transactions.
     Retain,
+    /// Deletes the first batch, and erases it from its segment.
+    Erase,
     /// Deletes the topic, and creates another with its name.
     Recreate,
     /// To the other log directory. The old files stay until the log returns.
@@ -56,7 +58,7 @@ enum Step {
 const STEPS: [Step; 10] =
     [Append, Abort, Commit, BeginEpoch, Roll, Truncate, Compact, Sync, CloseAndOpen, KillAndOpen];
 
-const JOURNAL_STEPS: [Step; 15] = [
+const JOURNAL_STEPS: [Step; 16] = [
     AppendDurably,
     AppendAndBeginCommit,
     EndCommit,
@@ -67,6 +69,7 @@ const JOURNAL_STEPS: [Step; 15] = [
     Truncate,
     Compact,
     Retain,
+    Erase,
     Recreate,
     Move,
     CloseAndOpen,

@@ -20,6 +20,7 @@ use storage::time::Now;
 use super::Step;
 use super::committer::{Committer, sync};
 use super::model::{Batch, Model};
+use crate::log::erase::erase;
 use crate::log::fixture::{CLEAN, at, env_on};
 
 const PRODUCER: i64 = 7;
@@ -139,6 +140,7 @@ impl Replica {
             Step::ExpireJournal => return self.committer.expire(),
             Step::ReleaseJournal => return self.committer.release(&mut self.log),
             Step::Retain => return self.retain(),
+            Step::Erase => return self.erase(),
             Step::Recreate => self.recreate()?,
             Step::Move => self.move_log()?,
             Step::LosePower => self.open_after_power_failure()?,
@@ -241,6 +243,20 @@ impl Replica {
         self.model.start = start;
         self.log.advance_log_start(start)?;
         self.log.retain(self.now(), start)?;
+        Ok(true)
+    }
+
+    fn erase(&mut self) -> StepResult<bool> {
+        let start = self.model.start + 1;
+        if start > self.model.last_stable() {
+            return Ok(false);
+        }
+        sync(&mut self.log)?;
+        self.model.start = start;
+        self.log.advance_log_start(start)?;
+        self.log.retain(self.now(), start)?;
+        erase(&mut self.log)?;
+        assert!(!self.log.reader().stores_records_below(start)?);
         Ok(true)
     }
 
