@@ -17,7 +17,7 @@ use host::LocalBroker;
 use host::backup_broker;
 use host::configs;
 use host::steps::retry_during_failover;
-use metadata::MetadataImage;
+use metadata::{MetadataImage, features};
 use replication::partition::replica::Replica;
 use replication::partition::tiering::{PeerDisks, TieringTask};
 use std::collections::{BTreeMap, BTreeSet};
@@ -168,6 +168,9 @@ async fn run_replicas(
         let is_settled = broker.replicas.applied() >= broker.metadata.image().applied.index;
         let replicas = if changed.contains(&None) {
             store.set_rates(&configs::effective(&broker.config, &broker.metadata.image()).remote_storage);
+            if features::has_segment_remainders(&broker.metadata.image()) {
+                store.allow_remainders();
+            }
             broker.tiered_replicas()
         } else {
             let topics = Vec::from_iter(changed.iter().filter_map(|id| broker.replicas.of_topic((*id)?)));

@@ -16,6 +16,7 @@ use host::acls;
 use host::metadata_wait::catch_up;
 use host::steps::retry_during_failover;
 use metadata::change::{AclResourceType, Operation};
+use metadata::features;
 use metadata::image::AclRequester;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -222,11 +223,14 @@ pub(super) async fn erase(cx: BackupContext<'_>, job: &Job, options: &EraseOptio
             "the records that topic {name} itself still has remain, and later backups include them"
         ));
     }
-    if before.is_some() {
+    if before.is_some() && !(features::has_segment_remainders(&image) && live.is_some()) {
         job.warn("a segment remains in the object store until all its records are erased".into());
     }
     if !is_dry_run {
-        let (through, end) = (cx.catalog().last_number, before.unwrap_or(Offset::MAX));
+        let (known, end) = (cx.catalog(), before.unwrap_or(Offset::MAX));
+        // Replicas tell a new erasure from the last one by its number.
+        let is_taken = known.erasures.keys().any(|erasure| erasure.through == known.last_number);
+        let through = known.last_number + u64::from(is_taken);
         let erasures =
             Vec::from_iter(topics.keys().map(|&topic| BackupErasure { topic, through, before: end }));
         retry_during_failover(|| catalog::erase(cx, erasures.clone())).await?;

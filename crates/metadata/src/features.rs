@@ -74,6 +74,11 @@ pub fn has_streams_groups(image: &MetadataImage) -> bool {
     image.feature_level(STREAMS_VERSION) >= 1
 }
 
+/// Whether every node can restore a backup from the remainders of the segments that an erasure has split.
+pub fn has_segment_remainders(image: &MetadataImage) -> bool {
+    image.drave_version() >= NEWEST_LEVEL
+}
+
 /// Whether every controller knows `ReportCrashedLogs`.
 pub fn has_crash_reports(image: &MetadataImage) -> bool {
     image.drave_version() >= NEWEST_LEVEL

@@ -3,11 +3,12 @@
 use crate::backups::{BACKUPS, ERASURES};
 use crate::cluster::{CHECKS, CLUSTERS, TOPICS, topic_prefix};
 use crate::error::TierError;
+use crate::head::PartitionHead;
 use crate::hold::HOLDS;
 use crate::manifest::{KeptManifest, ManifestId};
 use crate::object::ObjectId;
-use crate::pinned_objects::PinnedObjects;
-use crate::pins::HeadPins;
+use crate::pinned_objects::{PinnedObjects, UnusedNames};
+use crate::remainder::RemainderPointer;
 use crate::remote_log::RemoteLog;
 use crate::requests::{Retries, TimeLimit};
 use crate::store::{RemoteStore, if_found};
@@ -19,7 +20,6 @@ use common::types::Uuid;
 use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
 use storage::kafka_uuid;
-use tokio::time::Instant;
 
 const DELETED: &str = "deleted";
 const PARALLEL_DELETES: usize = 8;
@@ -99,7 +99,7 @@ impl RemoteStore {
         }
         let is_in = |directory| name.split('/').next() == Some(directory);
         let is_covered = match reason {
-            ObjectDeletion::UnusedSegment => is_in(TOPICS) && ObjectId::parse(name).is_some(),
+            ObjectDeletion::UnusedSegment => is_in(TOPICS) && is_segment_or_pointer(name),
             ObjectDeletion::TopicDeleted => is_in(TOPICS) || is_in(DELETED),
             ObjectDeletion::OldBackup => {
                 is_in(BACKUPS) || is_in(ERASURES) || ManifestId::parse(name).is_some()
@@ -169,11 +169,14 @@ impl RemoteStore {
     }
 }
 
+fn is_segment_or_pointer(name: &str) -> bool {
+    ObjectId::parse(name).is_some() || RemainderPointer::parse(name).is_some()
+}
+
 /// The objects of a partition that only pins can keep: its manifests, and the segments that no head can name again.
 #[derive(Default)]
 pub struct UnusedObjects {
-    /// With the time at which they were found.
-    pub(crate) found: BTreeMap<String, Instant>,
+    pub(crate) found: UnusedNames,
     pinned: PinnedObjects,
 }
 
@@ -184,13 +187,16 @@ impl UnusedObjects {
     }
 
     /// The delay lets readers with an older head finish.
-    pub(crate) async fn delete_due(&mut self, log: &RemoteLog, pins: &HeadPins) -> Result<(), TierError> {
+    pub(crate) async fn delete_due(
+        &mut self,
+        log: &RemoteLog,
+        head: &PartitionHead,
+    ) -> Result<(), TierError> {
         let (store, counters, unused, pinned) =
             (&log.store, &log.counters, &mut self.found, &mut self.pinned);
-        pinned.update(log, pins);
-        let has_segments = unused.keys().any(|name| ObjectId::parse(name).is_some());
-        if has_segments {
-            let outcome = pinned.read_manifests(log).await;
+        pinned.update(log, &head.extension.pins);
+        if unused.keys().any(|name| is_segment_or_pointer(name)) {
+            let outcome = pinned.resolve(log, head, unused).await;
             log.manifest_failure.record(&outcome);
         }
         let due = unused

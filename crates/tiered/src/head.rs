@@ -223,9 +223,22 @@ impl PartitionHead {
 
     /// Adds the next segment, or replaces those with its offsets.
     pub(crate) fn insert(&mut self, added: RemoteSegment) {
+        if (1..=self.log_start).contains(&added.id.start) {
+            self.extension.pins.diverge_within(added.offsets());
+        }
         let first = self.segments.partition_point(|segment| segment.end <= added.id.start);
         let count = self.within(added.offsets()).len();
         self.segments.splice(first..first + count, [added]);
+    }
+
+    /// Replaces the first segment by its remainder.
+    pub(crate) fn replace_first(&mut self, remainder: RemoteSegment) {
+        if let (Some(copy), Some(first)) = (&mut self.copy, self.segments.first())
+            && copy.unstable.remove(&first.id)
+        {
+            copy.unstable.insert(remainder.id);
+        }
+        self.insert(remainder);
     }
 
     /// The head with contiguous uploads in place of all segments from their start on.

@@ -7,6 +7,7 @@ use crate::head::{PartitionHead, RemoteSegment};
 use crate::manifest::{ManifestId, ManifestRef};
 use crate::object::ObjectId;
 use crate::pins::HeadPins;
+use crate::remainder::RemainderPointer;
 use crate::remote_log::RemoteLog;
 use common::seam::bucket::{ObjectVersion, PutCondition};
 use common::types::{LeaderEpoch, Offset};
@@ -25,9 +26,10 @@ pub struct HeadWriter {
     dropped: Option<Vec<String>>,
 }
 
-/// Of a segment or a manifest.
+/// Of a segment or a manifest. A pointer has that of its old segment.
 fn object_id(name: &str) -> Option<ObjectId> {
-    ObjectId::parse(name).or_else(|| ManifestId::parse(name).map(|manifest| manifest.0))
+    let manifest = || ManifestId::parse(name).map(|manifest| manifest.0);
+    ObjectId::parse(name).or_else(manifest).or_else(|| RemainderPointer::parse(name).map(|pointer| pointer.0))
 }
 
 /// The first offsets of the log, if they have left the disk and the holder of the lease has deleted them.
@@ -223,6 +225,17 @@ impl HeadWriter {
         self.update_compacted(Some(added), compacted_end, local).await
     }
 
+    /// Replaces the first segment by its remainder from the head's log start offset on.
+    pub async fn replace_first(
+        self,
+        remainder: RemoteSegment,
+        local: &LogView,
+    ) -> Result<HeadWriter, TierError> {
+        let mut next = PartitionHead::clone(&self.head);
+        next.replace_first(remainder);
+        self.commit(next, &[remainder], local).await
+    }
+
     /// Writes [`PartitionHead::ending_with`]. The `tail` must reach the end of the head.
     pub async fn replace_tail(
         self,
@@ -362,6 +375,6 @@ impl HeadWriter {
             *unused = found.map(|name| (name.clone(), since(&name))).collect();
             self.dropped = Some(vec![]);
         }
-        objects.delete_due(&self.log, &self.head.extension.pins).await
+        objects.delete_due(&self.log, &self.head).await
     }
 }

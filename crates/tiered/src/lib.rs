@@ -8,6 +8,7 @@
 //!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
 //!                                           /<offset>-<leader epoch>-<random>      batches, producer state, footer
 //!                                           /manifest-<number>-<leader epoch>-<random>      a head, as backed up
+//!                                           /remainder-<segment>      names its successor after an erasure
 //!             /topics/<topic id>/losses  the backed-up records that a restored topic lacks
 //!             /deleted/<topic id>        the objects of this topic are to be deleted
 //!             /restores/<topic id>       a restore is copying objects for this future topic
@@ -38,7 +39,7 @@
 //! 3. An object is deleted only if the metadata proves that no backup in these ranges needs it. An unknown number or
 //!    an unreadable manifest keeps it.
 //! 4. A restore writes its hold and then reads the backup. Expiry deletes the backup and then reads the holds.
-//! 5. An erasure is in the store before it releases any object.
+//! 5. An erasure is in the store before it releases any object. One that it splits is released only by its remainder.
 //! 6. The head of an untiered topic only follows the disk. No replica reads its records, or adopts its offsets.
 //! 7. Such a copy of a compacted log begins again if a new leader finds it cut or unfinished. A tiered log never does.
 
@@ -69,6 +70,7 @@ mod pins;
 mod rate_limit;
 mod read;
 mod reattach;
+mod remainder;
 mod remote_log;
 mod requests;
 mod restore;
@@ -93,6 +95,7 @@ pub use lease::{LeaseKeeper, LeaseMetadata};
 pub use manifest::{KeptManifest, ManifestRef, PinnedLog};
 pub use rate_limit::TransferLimit;
 pub use read::{RemoteBatches, RemoteView};
+pub use remainder::upload_remainder;
 pub use remote_log::RemoteLog;
 pub use requests::StoreRetry;
 pub use restore::{PartitionRestore, RestoredPart};

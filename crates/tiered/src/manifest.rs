@@ -1,9 +1,11 @@
 //! A manifest is an immutable copy of a head, without its pins and detached segments.
 
 use crate::cluster::partition_prefix;
+use crate::encoding::encode;
 use crate::error::TierError;
 use crate::head::{HeadExtension, PartitionHead};
 use crate::object::{ObjectId, Section};
+use crate::remainder::skip_erased;
 use crate::store::{RemoteStore, random};
 use common::seam::bucket::PutCondition;
 use common::types::{Offset, TopicPartition};
@@ -93,10 +95,15 @@ impl RemoteStore {
         PartitionHead::decode(&bytes).ok_or(TierError::Corrupt(name))
     }
 
-    /// The names and sizes of the segments that a restore reads.
+    /// The names and sizes of the objects that a restore reads.
     pub(crate) async fn segments_of(&self, kept: &KeptManifest) -> Result<Vec<(String, u64)>, TierError> {
-        let (saved, prefix) = (self.load_manifest(kept.at, &kept.manifest).await?, partition_prefix(kept.at));
-        let segments = saved.within(kept.from..Offset::MAX).iter();
-        Ok(segments.map(|segment| (format!("{prefix}/{}", segment.id), segment.object_bytes())).collect())
+        let (mut saved, prefix) =
+            (self.load_manifest(kept.at, &kept.manifest).await?, partition_prefix(kept.at));
+        let followed = skip_erased(self, kept.at, &mut saved, kept.from).await?;
+        let pointer =
+            followed.map(|(pointer, remainder)| (pointer.name(kept.at), encode(&remainder).len() as u64));
+        let segments =
+            saved.segments.iter().map(|segment| (format!("{prefix}/{}", segment.id), segment.object_bytes()));
+        Ok(segments.chain(pointer).collect())
     }
 }

@@ -13,6 +13,7 @@ pub(crate) struct StorePermit {
     /// The start by both clocks, and the duration. The monotonic clock stands still while a machine is suspended.
     term: Option<(Instant, Wall, Duration)>,
     is_shared: bool,
+    allows_remainders: bool,
     takeovers: Vec<Uuid>,
 }
 
@@ -60,6 +61,15 @@ impl RemoteStore {
     /// Whether all running brokers have access. Any other could not read the records that have left the disks.
     pub fn set_shared(&self, is_shared: bool) {
         self.permit.lock().is_shared = is_shared;
+    }
+
+    /// Call this once every node can restore a backup from the remainders of its segments.
+    pub fn allow_remainders(&self) {
+        self.permit.lock().allows_remainders = true;
+    }
+
+    pub(crate) fn allows_remainders(&self) -> bool {
+        self.permit.lock().allows_remainders
     }
 
     /// Whether uploaded records may leave this broker's disk.

@@ -5,6 +5,7 @@ use crate::manifest::{ManifestId, ManifestRef};
 use common::backup_catalog::BackupCatalog;
 use common::types::Offset;
 use serde::{Deserialize, Serialize};
+use std::ops::Range;
 
 /// The end of a range that future backups may still extend.
 const OPEN: u64 = u64::MAX;
@@ -52,6 +53,14 @@ impl HeadPins {
         self.current = Some(manifest);
     }
 
+    /// A new object has the records with these offsets, but may lack the earlier ones of its first batch. A manifest
+    /// that ends within it would be joined there, and needs that batch whole.
+    pub(crate) fn diverge_within(&mut self, offsets: Range<Offset>) {
+        for pin in &mut self.all {
+            pin.continued_at.take_if(|end| offsets.start < *end && *end < offsets.end);
+        }
+    }
+
     /// The records from `offset` on are being replaced by other ones.
     pub(crate) fn diverge_from(&mut self, offset: Offset) {
         for pin in &mut self.all {
@@ -61,6 +70,11 @@ impl HeadPins {
 }
 
 impl PartitionHead {
+    /// Whether a backup after this one has written a manifest.
+    pub fn has_manifest_after(&self, number: u64) -> bool {
+        self.extension.pins.all.iter().any(|pin| pin.id.number() > number)
+    }
+
     /// Ends the open range if the records differ from those `before`. An earlier leader has served only backups that
     /// began before this one's election, so the catalog knows them.
     pub(crate) fn close_outdated_pin(&mut self, before: &PartitionHead, catalog: Option<&BackupCatalog>) {

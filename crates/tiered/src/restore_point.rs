@@ -9,6 +9,7 @@ use crate::comparison::ObjectFault;
 use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::manifest::ManifestRef;
+use crate::remainder::skip_erased;
 use crate::remote_log::RemoteLog;
 use common::types::Offset;
 use std::ops::Range;
@@ -247,7 +248,7 @@ impl RestorePoint {
         check: &ObjectCheck,
         mut head: PartitionHead,
     ) -> Result<FoundRecords, TierError> {
-        head.raise_start(self.erased_end);
+        skip_erased(&log.store, log.id, &mut head, self.erased_end).await?;
         let (mut lost, mut losses) = (vec![], vec![]);
         for (segment, fault) in check.lost(log, &head).await? {
             lost.push(segment);

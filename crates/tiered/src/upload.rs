@@ -13,7 +13,7 @@ use common::seam::{self, Clock, YIELD_BYTES};
 use common::types::{LeaderEpoch, Offset};
 use std::ops::Range;
 use storage::index::AbortedTxn;
-use storage::log::{LogReader, MarkerCheck, ReadError, StoredRange, marker_of};
+use storage::log::{LogReader, MarkerCheck, ReadError, StoredRange, erase_below, marker_of};
 use storage::producers::Producers;
 use tokio::sync::SemaphorePermit;
 
@@ -146,6 +146,8 @@ impl RemoteStore {
 
 struct Source {
     log: LogReader,
+    /// The records below this offset are deleted, and must not enter the store.
+    start: Offset,
     unread: Range<Offset>,
     /// The state before the unread batches, or already after them.
     producers: Option<Producers>,
@@ -169,6 +171,9 @@ impl Source {
                 }
                 self.markers.add(&batch);
                 let before = encoder.buffered();
+                // The log may start within the first batch.
+                let batch =
+                    erase_below(batch, self.start).map_err(|error| ReadError::Damaged(error.to_string()))?;
                 encoder.push(&batch);
                 if before / YIELD_BYTES != encoder.buffered() / YIELD_BYTES {
                     std::thread::yield_now();
@@ -209,7 +214,9 @@ impl RemoteLog {
     ) -> Result<RemoteSegment, TierError> {
         let mut object = NewObject::begin(self, offsets.start, head.leader_epoch).await;
         let producers = self.producers_for(log.clone(), offsets.clone(), head).await;
-        let source = Source { log: log.clone(), unread: offsets, producers, markers: MarkerCheck::default() };
+        let start = offsets.start.min(log.view().log_start_offset);
+        let source =
+            Source { log: log.clone(), start, unread: offsets, producers, markers: MarkerCheck::default() };
         let end = source.send(&mut object, guard).await;
         object.finish(end).await
     }

@@ -169,6 +169,8 @@ fn erased_records_are_not_restored_and_leave_the_store() {
     site.user.drave("topic empty orders --yes").ok();
 
     site.user.drave("backup erase --topic orders --before 2 --yes").ok();
+    let starts_at_0 = |(path, _): &(PathBuf, _)| path.to_string_lossy().contains("/00000000000000000000-");
+    wait_until("only the remainder is left", || !site.segments().iter().any(starts_at_0));
     assert_eq!(site.restore("orders", &choice), "3\n");
     site.user.drave("backup erase --topic orders --yes").ok();
     site.await_no_segments();

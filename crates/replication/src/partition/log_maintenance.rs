@@ -5,13 +5,14 @@ use super::checkpoint;
 use super::committer::Committer;
 use super::deletion::RetentionRun;
 use super::deletion::directories::remove_marked;
+use super::eraser::LogEraser;
 use super::parallel::{self, SYNCING_THREADS};
 use super::reconcile::PendingDeletion;
 use super::replica::{LogFault, Replica};
 use super::sync_lane::{SyncLane, SyncRequest};
 use super::table::PartitionTable;
 use common::seam::{self, Clock, DeletionHold, PLEASE_REPORT};
-use common::types::{BrokerEpoch, Mono, Now, TopicPartition};
+use common::types::{BrokerEpoch, Mono, Now, TopicPartition, Wall};
 use config::BrokerConfig;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -43,6 +44,7 @@ pub struct LogMaintenance {
     idle: Vec<DirMaintenance>,
     /// One for each directory, until they are started.
     lanes: Vec<SyncLane>,
+    erasers: Vec<LogEraser>,
     /// Changed partitions and deletions of the other directories.
     changed: BTreeMap<TopicPartition, Arc<Replica>>,
     deletions: Vec<PendingDeletion>,
@@ -56,6 +58,7 @@ struct DirMaintenance {
     config: Arc<BrokerConfig>,
     changed: Vec<Arc<Replica>>,
     syncs: mpsc::UnboundedSender<SyncRequest>,
+    erasures: watch::Sender<Vec<TopicPartition>>,
     committer: Arc<Committer>,
     /// The time at which the files of the journal expire.
     journal_due: Option<Mono>,
@@ -85,8 +88,17 @@ impl LogMaintenance {
         requests: mpsc::UnboundedReceiver<PendingDeletion>,
     ) -> LogMaintenance {
         let new = |dir: &Arc<DirHandle>| DirMaintenance::new(dir.clone(), table.clone(), config.clone());
-        let (idle, lanes) = dirs.all().iter().map(new).unzip();
-        LogMaintenance { table, clock, requests, idle, lanes, changed: BTreeMap::new(), deletions: vec![] }
+        let (idle, lanes, erasers) = dirs.all().iter().map(new).collect();
+        LogMaintenance {
+            table,
+            clock,
+            requests,
+            idle,
+            lanes,
+            erasers,
+            changed: BTreeMap::new(),
+            deletions: vec![],
+        }
     }
 
     /// Runs until `stop` is set, and lets running rounds finish unless they hang. Starts when all partitions are open:
@@ -95,6 +107,7 @@ impl LogMaintenance {
         self.table.caught_up(1).await;
         let (mut rounds, clock) = (JoinSet::new(), self.clock);
         let mut lanes = JoinSet::from_iter(self.lanes.drain(..).map(|lane| lane.run(clock)));
+        lanes.extend(self.erasers.drain(..).map(|eraser| eraser.run(clock)));
         while timeout_at(self.clock.next_tick(ROUND_INTERVAL), stop.wait_for(|stop| *stop)).await.is_err() {
             while let Some(ended) = rounds.try_join_next() {
                 self.idle.extend(finished_round(ended));
@@ -143,6 +156,14 @@ impl LogMaintenance {
         self.idle.iter_mut().for_each(|dir| dir.skip_unchanged_checkpoint(now));
         self.idle.iter_mut().filter(|dir| dir.has_work(now.mono)).for_each(|dir| dir.round(now, hold));
     }
+
+    /// Runs the erasures that the last retention pass has found due.
+    #[cfg(test)]
+    pub(super) async fn erase_due(&mut self) {
+        for eraser in &mut self.erasers {
+            eraser.erase_due(self.clock).await;
+        }
+    }
 }
 
 /// `None` if the round panicked.
@@ -159,8 +180,9 @@ impl DirMaintenance {
         dir: Arc<DirHandle>,
         table: Arc<PartitionTable>,
         config: Arc<BrokerConfig>,
-    ) -> (DirMaintenance, SyncLane) {
+    ) -> (DirMaintenance, SyncLane, LogEraser) {
         let (syncs, lane) = SyncLane::new(table.clone());
+        let (erasures, eraser) = LogEraser::new(table.clone());
         let maintenance = DirMaintenance {
             committer: table.committer(&dir),
             dir,
@@ -168,6 +190,7 @@ impl DirMaintenance {
             config,
             changed: vec![],
             syncs,
+            erasures,
             journal_due: None,
             retention_due: Mono::default(),
             high_watermarks_due: Mono::default(),
@@ -180,7 +203,7 @@ impl DirMaintenance {
             synced_bytes: 0,
             has_compacted: false,
         };
-        (maintenance, lane)
+        (maintenance, lane, eraser)
     }
 
     /// Ends the interval of the most frequent checkpoint without a round, if the round would not write it.
@@ -224,7 +247,10 @@ impl DirMaintenance {
         // Room on a nearly full disk is needed at once, also if somebody has just shortened the retention of a topic.
         let is_low = self.dir.space().is_low();
         if is_due(&mut self.retention_due, now, self.config.log_maintenance.retention_check_interval) {
-            self.apply_retention(RetentionRun::Periodic, &self.replicas(), now, hold);
+            let all = self.replicas();
+            self.apply_retention(RetentionRun::Periodic, &all, now, hold);
+            // An early erasure loses nothing, so it needs no trusted time.
+            self.request_erasures(&all, hold.now);
         } else if is_low {
             self.apply_retention(RetentionRun::LowSpace, &self.replicas(), now, hold);
         } else if !urgent.is_empty() {
@@ -343,6 +369,14 @@ impl DirMaintenance {
         for replica in replicas {
             let wall = hold.time_for(|| replica.reader().view().earliest_timestamp());
             retain(replica, run, Now { wall, ..now });
+        }
+    }
+
+    fn request_erasures(&self, replicas: &[Arc<Replica>], now: Wall) {
+        let due = replicas.iter().filter(|replica| self.dir.is_online() && replica.note_log_start(now));
+        let due = Vec::from_iter(due.map(|replica| replica.id()));
+        if !due.is_empty() {
+            self.erasures.send_replace(due);
         }
     }
 

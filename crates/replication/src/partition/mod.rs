@@ -14,6 +14,7 @@
 //! - `committer`: makes appends durable, in the journal or in place
 //! - `synced_logs`: the evidence that a crash has lost no confirmed record
 //! - `sync_lane`: the periodic syncs, which advance the recovery points
+//! - `eraser`: rewrites a first segment without its deleted records
 //! - `cleaner`: compacts logs by key
 //! - `repair`: replaces damaged records by those of other replicas
 //! - `tiering`: uploads segments to the object store, and lets followers skip them
@@ -27,6 +28,7 @@ pub mod committer;
 pub mod data_loss;
 pub mod driver;
 mod durability;
+mod eraser;
 mod faults;
 pub mod features;
 pub mod log_maintenance;

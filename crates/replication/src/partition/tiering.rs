@@ -58,6 +58,8 @@ pub struct TieringTask {
     staged: Option<StagedTail>,
     /// The objects from this offset on may lack aborted transactions.
     uncompared: Option<Offset>,
+    /// A first segment whose object could not be read for its erasure, and the time of the next attempt.
+    unerasable: Option<(RemoteSegment, Mono)>,
     unused: UnusedObjects,
     compaction: Option<RemoteCompaction>,
     next_compaction: Mono,
@@ -96,6 +98,7 @@ impl TieringTask {
             headless_in: None,
             staged: None,
             uncompared: None,
+            unerasable: None,
             unused: UnusedObjects::default(),
             compaction: None,
             next_compaction: Mono::MIN,
@@ -160,6 +163,9 @@ impl TieringTask {
         let writer = self.writer.take().filter(|writer| writer.head().leader_epoch == epoch);
         self.compaction.take_if(|_| writer.is_none() || !offsets.leads);
         let tiering = self.replica.tiering();
+        if self.replica.is_compacted() {
+            tiering.backup().inspect(|backup| backup.note_erasure());
+        }
         let outcome = if offsets.leads && !tiering.is_tiered() && tiering.backup_copy() != BackupCopy::Kept {
             self.lead_untiered(writer, epoch).await
         } else if offsets.leads {

@@ -12,11 +12,13 @@ use std::time::Duration;
 use storage::epochs::EpochCache;
 use storage::log::LogView;
 use storage::sync::Mutex;
-use tiered::PinnedLog;
+use tiered::{PartitionHead, PinnedLog};
 use tokio::time::Instant;
 
 /// Bounds the disk space that a slow backup costs.
 const MAX_RESERVATION: Duration = Duration::from_secs(900);
+/// Bounds the time for which a cleaner that fails can keep a log out of the backups.
+const MAX_COMPACTION_WAIT: Duration = Duration::from_hours(1);
 
 #[derive(Debug, Default)]
 pub(super) struct BackupState {
@@ -29,6 +31,17 @@ pub(super) struct BackupState {
     /// The cleaner has spoilt an upload for this backup.
     disturbed: Option<u64>,
     cut: Option<CleanerLimit>,
+    erasure: Option<CompactionGoal>,
+}
+
+/// The last stable offset when this replica has learnt of an erasure. The values that earlier records have replaced or
+/// deleted must leave the disk, and must not enter a later backup.
+#[derive(Clone, Copy, Debug)]
+struct CompactionGoal {
+    /// The last erased backup.
+    through: u64,
+    end: Offset,
+    since: Instant,
 }
 
 /// The last stable offset at the instant of a backup. Compaction stays below it.
@@ -116,6 +129,31 @@ impl<'a> ReplicaBackup<'a> {
             && cut.since.elapsed() < MAX_RESERVATION
             && self.is_running(cut.number);
         is_valid.then_some((cut.number, cut.stable_end))
+    }
+
+    /// Makes a round of compaction due if the topic has a new erasure.
+    pub(crate) fn note_erasure(&self) {
+        let Some(through) = self.tier.log.last_erased_backup() else { return };
+        let (end, mut state) = (self.replica.published.current().last_stable, self.state.lock());
+        if state.erasure.is_none_or(|known| known.through < through) {
+            state.erasure = Some(CompactionGoal { through, end, since: Instant::now() });
+        }
+    }
+
+    /// The log is to be compacted up to this offset, regardless of its dirty ratio.
+    pub(crate) fn compaction_goal(&self) -> Offset {
+        self.state.lock().erasure.map_or(0, |goal| goal.end)
+    }
+
+    /// Whether the next manifest for this head has to wait until the log is compacted further.
+    pub(crate) fn awaits_compaction(&self, head: &PartitionHead, compacted_end: Offset) -> bool {
+        let Some(goal) = self.state.lock().erasure else { return false };
+        let settings = self.replica.settings.load();
+        settings.log.compact
+            && settings.compaction.min_lag_ms == 0
+            && compacted_end.max(self.replica.published.current().log_start) < goal.end
+            && goal.since.elapsed() < MAX_COMPACTION_WAIT
+            && !head.has_manifest_after(goal.through)
     }
 
     /// The offset from which the records must stay on disk.

@@ -267,7 +267,8 @@ impl Replica {
             return Ok(None);
         };
         let config = &settings.compaction;
-        let sealed = inner.log.seal_copied_batches(now);
+        let goal = self.tiering().backup().map_or(0, |backup| backup.compaction_goal());
+        let sealed = inner.log.seal_copied_batches(now).and_then(|()| inner.log.seal_below(goal, now));
         if let Err(error) = sealed.and_then(|()| inner.log.seal_older_than(config.max_lag_ms, now)) {
             self.storage_error(&mut inner, &error);
         }
@@ -276,7 +277,8 @@ impl Replica {
         drop(inner);
         // In this order, a cut that comes in between is above the limit.
         let mut last_stable = self.published_offsets().last_stable;
-        if !self.dir().space().is_low() {
+        // After an erasure, it is the backup that waits for the round.
+        if !self.dir().space().is_low() && first_dirty.max(self.published_offsets().log_start) >= goal {
             last_stable = last_stable.min(self.tiering().cleaner_limit());
         }
         let newest = (config.min_lag_ms > 0)
@@ -285,7 +287,10 @@ impl Replica {
         Ok(found.filter(|found| {
             let is_overdue =
                 now.wall.unix_ms().saturating_sub(found.oldest_dirty.unix_ms()) > config.max_lag_ms;
-            is_overdue || overdue_from.is_some() || found.dirty_ratio() > config.min_cleanable_dirty_ratio
+            is_overdue
+                || overdue_from.is_some()
+                || first_dirty < goal
+                || found.dirty_ratio() > config.min_cleanable_dirty_ratio
         }))
     }
 

@@ -70,6 +70,44 @@ fn a_stored_reason_applies_only_to_its_offset() {
     assert_eq!(start(&leader(&disk, 2, &[]).1), (5, None));
 }
 
+/// Runs a retention pass at this hour, and the erasures that it finds due.
+async fn maintain(life: &BrokerProcess, hour: u64) {
+    let mut maintenance = maintenance_of(life);
+    maintenance.round(NOW.plus(Duration::from_hours(hour)));
+    maintenance.erase_due().await;
+}
+
+#[tokio::test]
+async fn deleted_records_leave_the_active_segment_after_twelve_hours_despite_restarts() {
+    let disk = Arc::new(FaultDisk::new(1));
+    close(&half_deleted(&disk));
+    for (hour, segments, has_deleted) in
+        [(0, 1, true), (5, 1, true), (6, 2, true), (12, 2, false), (13, 2, false)]
+    {
+        let (life, replica) = leader(&disk, 1 + hour as i32, &[]);
+        maintain(&life, hour).await;
+        let found =
+            (replica.reader().view().segment_count(), replica.reader().stores_records_below(4).unwrap());
+        assert_eq!(found, (segments, has_deleted), "at hour {hour}");
+        assert_eq!(read_from(&replica, 4).len(), 4 * record("old").len());
+        close(&life);
+    }
+}
+
+#[tokio::test]
+async fn a_log_that_is_trimmed_all_the_time_is_never_rewritten() {
+    let (life, replica) = leader(&Arc::new(FaultDisk::new(1)), 0, &[]);
+    for hour in 0..48 {
+        append_four(&replica);
+        replica.delete_records(replica.published_offsets().log_end - 3).unwrap();
+        maintain(&life, hour).await;
+        let (view, end) = (replica.reader().view(), replica.published_offsets().log_end);
+        let first = view.sealed_segments().first().map_or(view.active_base_offset(), |first| first.start);
+        assert_eq!(view.size(), (end - first) as u64 * record("a").len() as u64, "all batches are whole");
+        assert!(end - first <= 4 * 8, "a segment is left from hour {}", first / 4);
+    }
+}
+
 #[test]
 fn the_directory_of_a_current_log_is_not_removed() {
     let disk = Arc::new(FaultDisk::new(1));

@@ -95,8 +95,8 @@ pub(super) fn values(bytes: &Bytes) -> Vec<(Offset, String)> {
     for batch in batches(bytes) {
         let batch = batch.unwrap();
         for record in &records(&batch, 1 << 20).unwrap() {
-            let value = String::from_utf8(record.unwrap().value.unwrap().to_vec()).unwrap();
-            found.push((batch.header.base_offset, value));
+            let record = record.unwrap();
+            found.push((record.offset, String::from_utf8(record.value.unwrap().to_vec()).unwrap()));
         }
     }
     found

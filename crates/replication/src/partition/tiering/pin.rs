@@ -32,11 +32,12 @@ impl TieringTask {
         local: &LogView,
     ) -> Result<HeadWriter, TierError> {
         let epoch = writer.head().leader_epoch;
+        let unanswered = self.unanswered_pin(epoch);
+        writer = self.erase_deleted(writer, unanswered.is_some()).await?;
         if self.replica.tiering().backup_copy() != BackupCopy::Maintained {
             // Later backups do not contain this partition.
             return writer.close_pin(&*self.led_log(epoch)?).await;
         }
-        let unanswered = self.unanswered_pin(epoch);
         if unanswered.is_some_and(|(request, _)| request.repairs) {
             writer = self.replace_lost(writer).await?;
         }
@@ -122,6 +123,7 @@ impl TieringTask {
         };
         let is_wanted = self.replica.tiering().backup_copy() != BackupCopy::Discarded;
         let mut writer = writer.follow_disk(&*self.led_log(epoch)?, is_wanted).await?;
+        writer = self.erase_deleted(writer, unanswered.is_some()).await?;
         if let Some((request, goal)) = unanswered {
             let mark = self.replica.compaction_mark();
             writer = match self.copy_and_pin(writer, request, goal).await {
@@ -142,6 +144,9 @@ impl TieringTask {
         request: PinRequest,
         goal: Offset,
     ) -> Result<HeadWriter, TierError> {
+        if self.awaits_compaction(writer.head()) {
+            return Ok(writer);
+        }
         if request.repairs {
             writer = self.replace_lost(writer).await?;
         }
@@ -186,6 +191,17 @@ impl TieringTask {
             Some(_) => writer.update(added, &*self.led_log(request.epoch)?).await,
             None => Ok(writer),
         }
+    }
+
+    /// Whether an upload would bring erased values back into the store.
+    fn awaits_compaction(&self, head: &PartitionHead) -> bool {
+        let Some(compacted_end) = self.replica.compacted_end() else { return false };
+        self.table.cleaner_config().borrow().enabled
+            && self
+                .replica
+                .tiering()
+                .backup()
+                .is_some_and(|backup| backup.awaits_compaction(head, compacted_end))
     }
 
     /// Whether the copy of a compacted log may lack keys or a purged tombstone, has grown too large, or has replaced

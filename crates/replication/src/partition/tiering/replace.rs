@@ -11,7 +11,11 @@
 use super::{TieringTask, UploadBasis};
 use common::types::{LeaderEpoch, Offset};
 use std::ops::Range;
-use tiered::{HeadWriter, PartitionHead, RemoteSegment, TierError, UploadedVersion};
+use std::time::Duration;
+use tiered::{HeadWriter, PartitionHead, RemoteSegment, TierError, UploadedVersion, upload_remainder};
+
+/// Each attempt to erase a corrupt object downloads it up to its damage.
+const DAMAGE_BACKOFF: Duration = Duration::from_hours(1);
 
 /// Uploads that are not in the head yet. A failed step continues after them.
 pub(super) struct StagedTail {
@@ -34,7 +38,47 @@ impl TieringTask {
         local: &Range<Offset>,
         is_sealed: bool,
     ) -> Offset {
-        head.upload_start(&(local.start.max(self.replica.indivisible_end())..local.end), is_sealed)
+        // The part in which the log starts is not merged: a restore may have to join its backup to a whole batch.
+        let log_start = self.view_for_upload().log_start_offset;
+        let first = if log_start > 0 { log_start + 1 } else { 0 };
+        head.upload_start(&(local.start.max(first).max(self.replica.indivisible_end())..local.end), is_sealed)
+    }
+
+    /// Replaces the first object by its remainder, if it has records that were deleted long ago. The first backup after
+    /// an erasure must pin no deleted records at all.
+    pub(super) async fn erase_deleted(
+        &mut self,
+        mut writer: HeadWriter,
+        is_pinning: bool,
+    ) -> Result<HeadWriter, TierError> {
+        let (head, epoch) = (writer.head(), writer.head().leader_epoch);
+        let local = self.led_log(epoch)?;
+        let start = local.log_start_offset.max(head.log_start);
+        let Some(&first) =
+            head.within(start..Offset::MAX).first().filter(|first| first.offsets().start < start)
+        else {
+            return Ok(writer);
+        };
+        let follows_erasure =
+            || self.tier.log.last_erased_backup().is_some_and(|it| !head.has_manifest_after(it));
+        let is_due =
+            first.offsets().start < self.replica.overdue_deletions_end() || (is_pinning && follows_erasure());
+        if !is_due
+            || self.unerasable.is_some_and(|(known, until)| known == first && self.clock.mono() < until)
+        {
+            return Ok(writer);
+        }
+        if head.log_start < start {
+            writer = writer.update(None, &local).await?;
+        }
+        match upload_remainder(&self.tier.log, first, start, epoch, &|| self.may_write(epoch)).await {
+            Err(error) if error.is_lost_object() => {
+                tracing::warn!(partition = %self.replica.name(), %error, "deleted records stay in a damaged object");
+                self.unerasable = Some((first, self.clock.mono().plus(DAMAGE_BACKOFF)));
+                Ok(writer)
+            }
+            remainder => writer.replace_first(remainder?, &*self.led_log(epoch)?).await,
+        }
     }
 
     /// The offsets of a segment, if they can be uploaded again. `None` if an earlier upload has replaced it.

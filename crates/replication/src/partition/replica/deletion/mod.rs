@@ -19,11 +19,12 @@ use super::lock::Locked;
 use super::{FetchedAt, Inner, Replica};
 use crate::partition::changes::BackgroundTask;
 use common::seam::DeletionHold;
-use common::types::{ErrorCode, LeaderEpoch, Now, Offset};
+use common::types::{ErrorCode, LeaderEpoch, Now, Offset, Wall};
 use std::io;
 use std::ops::Range;
 use storage::log::{
-    Compacted, CopyKind, LogConfig, LogError, LogWriter, RemoteStart, Retained, SegmentRewrite,
+    Compacted, CopyKind, LogConfig, LogError, LogWriter, RemoteStart, Retained, SegmentErasure,
+    SegmentRewrite,
 };
 
 common::counted_reasons! {
@@ -426,6 +427,50 @@ impl Replica {
             Err(error) => _ = self.storage_error(&mut self.inner.lock(), error),
         }
         installed
+    }
+
+    /// See [`LogWriter::note_log_start`]. Blocks.
+    pub(in crate::partition) fn note_log_start(&self, now: Wall) -> bool {
+        let mut inner = self.inner.lock();
+        !inner.state.has_resigned() && inner.log.note_log_start(now)
+    }
+
+    /// The records below this offset have been deleted for so long that they must leave the disk and the store.
+    pub(in crate::partition) fn overdue_deletions_end(&self) -> Offset {
+        self.inner.lock().log.erasure_due().erase_below
+    }
+
+    /// Seals the first segment if that is due. Returns whether its erasure is due too. Blocks.
+    pub(in crate::partition) fn prepare_erasure(&self, now: Now) -> Result<bool, LogError> {
+        let due = self.inner.lock().log.erasure_due();
+        if !self.reader.stores_records_below(due.seal_below)? {
+            return Ok(false);
+        }
+        self.change_for_repair(&mut |log| log.seal_below(due.seal_below, now))?;
+        self.reader.stores_records_below(due.erase_below)
+    }
+
+    /// Also erases the later deletions, except the records that a crash could bring back or a backup has reserved.
+    /// Blocks.
+    pub(in crate::partition) fn begin_erasure(&self) -> Result<Option<SegmentErasure>, LogError> {
+        let inner = self.inner.lock();
+        let reserved = self.tiering().reserved_from().unwrap_or(Offset::MAX);
+        let start = inner.durability.checkpointed_log_start().min(reserved);
+        let is_due = start >= inner.log.erasure_due().erase_below;
+        drop(inner);
+        if !is_due {
+            return Ok(None);
+        }
+        let view = self.reader.view();
+        let first_end = view.sealed_segments().first().map_or(0, |first| first.end);
+        self.check_space_for_copy(view.size() - view.size_from(first_end))?;
+        self.reader.erase(start, self.settings.load().log.clone())
+    }
+
+    /// Does nothing if the log has replaced the segment meanwhile. Blocks.
+    pub(in crate::partition) fn install_erasure(&self, erasure: &SegmentErasure) -> Result<(), LogError> {
+        self.change_for_repair(&mut |log| log.install_erasure(erasure).map(drop))?;
+        self.sync_once().inspect_err(|error| self.sync_failed(error))
     }
 
     /// Turns damaged offsets into a gap. They must be deleted already, or an administrator must have accepted the loss.

@@ -1,5 +1,6 @@
 //! Backups that own their records, and heads after a takeover.
 
+mod erasure;
 mod restore_points;
 mod untiered;
 

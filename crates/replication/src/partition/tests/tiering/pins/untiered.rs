@@ -13,7 +13,7 @@ const COMPACTED: &str = "cleanup.policy=compact min.cleanable.dirty.ratio=0 dele
 const TIERED: &str = "remote.storage.enable=true local.retention.bytes=0";
 
 impl BackedUp {
-    async fn untiered(settings: &str) -> BackedUp {
+    pub(super) async fn untiered(settings: &str) -> BackedUp {
         let cluster = BackedUp::start().await;
         cluster.configure(settings, BackupCopy::Maintained);
         cluster
@@ -216,11 +216,30 @@ async fn the_backup_after_an_erasure_lacks_the_values_that_the_cleaner_has_remov
     cluster.clean();
     let appended = cluster.back_up(2).await;
     assert!(cluster.entries(appended).await.contains(&(0, Some(1))));
-    let topic = cluster.leader.replica.id().topic;
-    cluster.record(BackupEvent::Erased(vec![BackupErasure { topic, through: 2, before: Offset::MAX }]));
+    cluster.erase(2, Offset::MAX);
+    cluster.leader.task.step().await.unwrap();
+    cluster.clean();
     let replaced = cluster.back_up(3).await;
     assert!(!cluster.entries(replaced).await.contains(&(0, Some(1))));
     assert_eq!(cluster.back_up(4).await, replaced);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_forces_a_round_of_compaction_for_which_the_next_backup_waits() {
+    let mut cluster = BackedUp::untiered("cleanup.policy=compact internal.segment.bytes=9999").await;
+    (0..20).for_each(|key| cluster.leader.put((key, Some(1)), None));
+    cluster.back_up(1).await;
+    cluster.leader.put((0, None), None);
+    cluster.erase(1, Offset::MAX);
+    assert!(!cluster.try_back_up(2, 100).await);
+    let replica = cluster.leader.replica.clone();
+    replica.cut_for_backup(2, LeaderEpoch(0)).unwrap();
+    cluster.leader.put((1, Some(2)), None);
+    cluster.clean();
+    let manifest = cluster.pin(2, false).await;
+    assert!(!cluster.entries(manifest).await.contains(&(0, Some(1))));
+    cluster.leader.put((2, None), None);
+    assert!(replica.compactable(NOW).unwrap().is_none(), "one round suffices");
 }
 
 #[tokio::test(start_paused = true)]
