@@ -322,6 +322,10 @@ impl<L: LeaderConnections> Fetcher<L> {
                 }
             }
         }
+        // A fetcher that holds itself back learns nothing about its leader.
+        if self.session.is_empty() && (self.throttled_until.is_some() || waits_for_disk || waits_for_commit) {
+            self.end_failure();
+        }
         if waits_for_commit {
             self.check_again_soon();
         }

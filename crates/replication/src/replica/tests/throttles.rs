@@ -30,6 +30,25 @@ async fn a_throttled_follower_does_not_exceed_the_rate() {
     assert!(elapsed < minimum * 2, "{size} bytes took {elapsed:?}");
 }
 
+#[tokio::test]
+async fn a_follower_that_waits_for_its_throttle_does_not_blame_its_leader() {
+    let mut image = (*truth(1, 0, &[1]).image(0)).clone();
+    image.apply_all(&[set("follower.replication.throttled.replicas", "*")]).unwrap();
+    let image = Arc::new(image);
+    let [mut life, mut follower] = [1, 2].map(|id| broker(id, &[]));
+    life.reconciler.reconcile(image.clone(), NOW);
+    follower.reconciler.reconcile(image, NOW);
+    let (leader, _inbox) = lead(&life);
+    leader.is_silent.store(true, Ordering::Relaxed);
+    let _fetchers = follow(2, &mut follower, &leader);
+    let is_failing = || !leader.contact.fetches.since(tokio::time::Instant::now()).is_empty();
+    until(is_failing).await;
+    let (throttle, now) = (&follower.table.throttles().follower, leader.clock.mono());
+    throttle.set_rate(1, now);
+    throttle.take(1 << 20, now);
+    until(|| !is_failing()).await;
+}
+
 /// Each commit takes a millisecond, and each fetch brings one record.
 #[tokio::test(start_paused = true)]
 async fn a_copy_within_its_throttle_fetches_again_as_soon_as_it_is_durable() {
