@@ -10,6 +10,7 @@ use metadata::change::ScramUser;
 use std::io;
 use std::path::{Path, PathBuf};
 use storage::checkpoint::MetaProperties;
+use storage::dirs::close_to_others;
 use storage::dirs::{FormattedUser, LOCK, read_text};
 use storage::disk::{Disk, Open, create_dir_durably, replace_file};
 use storage::kafka_uuid;
@@ -27,17 +28,14 @@ pub async fn lock(components: &BrokerComponents) -> Result<MetadataLocks, Metada
     let dirs = to_lock(components);
     DirectoryLocks { dirs: &dirs, kind: "metadata log", key: "metadata.log.dir" }.wait(disk).await?;
     let locks = dirs.iter().map(|dir| lock_one(disk, dir)).collect::<Result<_, _>>()?;
-    // At every start, because earlier releases left it open. Some file systems have no permissions.
-    if let Err(error) = protect_secrets(disk, &components.config.metadata_log_dir) {
-        tracing::warn!(%error, "local users may be able to read passwords or their hashes: run chmod o-rwx");
+    let online = components.dirs.all().iter().filter(|dir| dir.is_online()).map(|dir| dir.path());
+    // Some file systems have no permissions.
+    for dir in online.chain(dirs.iter().map(PathBuf::as_path)) {
+        if let Err(error) = close_to_others(disk, dir) {
+            tracing::warn!(dir = %dir.display(), %error, "local users may be able to read the data: run chmod o-rwx");
+        }
     }
     Ok(locks)
-}
-
-fn protect_secrets(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    let log = dir.join(METADATA_DIR);
-    disk.make_private(&log).and(storage::dirs::protect_formatted_users(disk, dir))?;
-    disk.list(&log)?.iter().try_for_each(|entry| disk.make_private(&log.join(&entry.name)))
 }
 
 /// The directory of the metadata log, and `metadata.log.dir` itself unless it is a log directory, which is locked
@@ -173,23 +171,9 @@ pub fn formatted_users(components: &BrokerComponents) -> Result<Vec<ScramUser>, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::fs;
-    use std::os::unix::fs::PermissionsExt;
-    use storage::disk::RealDisk;
     use storage::disk::fault::{Errno, Fault, FaultDisk, Op, When};
 
     const DIR: &str = "/meta/drave-metadata";
-
-    #[test]
-    fn other_users_cannot_read_the_hashes_of_formatted_users() {
-        let dir = tempfile::tempdir().unwrap();
-        RealDisk.create_dir(&dir.path().join(METADATA_DIR)).unwrap();
-        protect_secrets(&RealDisk, dir.path()).unwrap();
-        let file = fs::File::create(dir.path().join("bootstrap.checkpoint")).unwrap();
-        file.set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
-        protect_secrets(&RealDisk, dir.path()).unwrap();
-        assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o640);
-    }
 
     #[test]
     fn the_directory_has_one_lock_and_a_durable_member_id() {

@@ -5,6 +5,7 @@
 mod handle;
 mod kafka;
 mod name;
+mod private;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,8 +19,9 @@ use crate::checkpoint::{CheckpointError, MetaProperties};
 use crate::disk::{Disk, DiskErrorKind, classify_error, create_dir_durably};
 
 pub use handle::{BOOT_FILE, DirHandle, OnFailure, PartitionDir, is_journal_current, read_text};
-pub use kafka::{FormattedUser, formatted_users, protect_formatted_users, write_bootstrap};
+pub use kafka::{FormattedUser, formatted_users, write_bootstrap};
 pub use name::{DirKind, PartitionName};
+pub use private::close_to_others;
 
 /// The file that a running node locks in each of its directories.
 pub const LOCK: &str = ".lock";

@@ -35,7 +35,7 @@ pub use optional::is_unsupported;
 pub use read_buffer::limit_huge_pages;
 pub(crate) use read_mode::check_may_block;
 pub use read_mode::{has_refused_read, may_wait, without_blocking};
-pub use real::RealDisk;
+pub use real::{FILE_MODE, RealDisk};
 pub use reserve::{MAX_RESERVED_WRITE, Reserve, ReservingDisk};
 pub use space::{MeasuredSpace, Space, Volume};
 pub use write_back::{DiskShare, WRITE_BACK_CHUNK, WriteBack, WriteBackReport, WritePace, WritePriority};
@@ -90,9 +90,10 @@ pub trait Disk: Send + Sync + Debug + 'static {
     }
     /// Creates `dir` and its missing parents. Succeeds if it exists.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Removes the permissions of all but the owner and the group. Does nothing on a disk without users.
-    fn make_private(&self, _dir: &Path) -> io::Result<()> {
-        Ok(())
+    /// Removes the permissions of all but the owner and the group. False if the file stays open, because it is not
+    /// this user's own. Does nothing on a disk without users.
+    fn make_private(&self, _path: &Path) -> io::Result<bool> {
+        Ok(true)
     }
     /// Atomically renames `from` to `to`, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;

@@ -81,14 +81,6 @@ pub fn formatted_users(disk: &dyn Disk, dir: &Path) -> Result<Vec<FormattedUser>
     Ok(read(disk, &path)?.into_iter().filter_map(user).collect())
 }
 
-/// Closes the file with the SCRAM hashes of [`formatted_users`] to other users, if it exists.
-pub fn protect_formatted_users(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    match disk.make_private(&dir.join(BOOTSTRAP)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        protected => protected,
-    }
-}
-
 /// Writes `bootstrap.checkpoint` for a new cluster with these users.
 pub fn write_bootstrap(disk: &dyn Disk, dir: &Path, users: &[FormattedUser]) -> Result<(), DirsError> {
     let mut batch = BatchBuilder::new(Compression::NONE);

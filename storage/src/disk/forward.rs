@@ -19,7 +19,7 @@ macro_rules! forward_calls {
     };
     (has_dir, $($to:tt)+) => { $crate::forward_calls!(@ has_dir(dir: &Path) -> bool, $($to)+); };
     (create_dir, $($to:tt)+) => { $crate::forward_calls!(@ create_dir(dir: &Path) -> io::Result<()>, $($to)+); };
-    (make_private, $($to:tt)+) => { $crate::forward_calls!(@ make_private(dir: &Path) -> io::Result<()>, $($to)+); };
+    (make_private, $($to:tt)+) => { $crate::forward_calls!(@ make_private(dir: &Path) -> io::Result<bool>, $($to)+); };
     (rename, $($to:tt)+) => { $crate::forward_calls!(@ rename(from: &Path, to: &Path) -> io::Result<()>, $($to)+); };
     (link, $($to:tt)+) => { $crate::forward_calls!(@ link(from: &Path, to: &Path) -> io::Result<()>, $($to)+); };
     (remove, $($to:tt)+) => { $crate::forward_calls!(@ remove(path: &Path) -> io::Result<()>, $($to)+); };

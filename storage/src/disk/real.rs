@@ -5,7 +5,7 @@ use std::io::{self, IoSlice};
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -59,6 +59,10 @@ struct Calls {
     sync_file_range: Optional,
 }
 
+/// The permissions of new files and directories, before the umask. Other users of the machine would bypass all ACLs.
+pub const FILE_MODE: u32 = 0o660;
+const DIR_MODE: u32 = 0o770;
+
 impl Disk for RealDisk {
     fn open(&self, path: &Path, how: Open) -> io::Result<Arc<dyn File>> {
         let file = options(how).open(path).map_err(|e| at_path(path, e))?;
@@ -79,19 +83,25 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<()> {
-        fs::create_dir_all(dir).map_err(|e| match e.kind() {
+        fs::DirBuilder::new().recursive(true).mode(DIR_MODE).create(dir).map_err(|e| match e.kind() {
             // It exists as a file.
             io::ErrorKind::AlreadyExists => at_path(dir, Errno::NOTDIR),
             _ => at_path(dir, e),
         })
     }
 
-    fn make_private(&self, dir: &Path) -> io::Result<()> {
-        let mode =
-            rustix::fs::Mode::from_raw_mode(rustix::fs::stat(dir).map_err(|e| at_path(dir, e))?.st_mode);
-        let private = mode - rustix::fs::Mode::RWXO;
-        // Only the owner may call chmod, even if it changes nothing.
-        if private == mode { Ok(()) } else { rustix::fs::chmod(dir, private).map_err(|e| at_path(dir, e)) }
+    fn make_private(&self, path: &Path) -> io::Result<bool> {
+        use rustix::fs::Mode;
+        let stat = rustix::fs::stat(path).map_err(|e| at_path(path, e))?;
+        let mode = Mode::from_raw_mode(stat.st_mode);
+        if !mode.intersects(Mode::RWXO) {
+            return Ok(true);
+        }
+        // The sticky bit marks a directory that users share, such as `/tmp`.
+        if stat.st_uid != rustix::process::geteuid().as_raw() || mode.contains(Mode::SVTX) {
+            return Ok(false);
+        }
+        rustix::fs::chmod(path, mode - Mode::RWXO).map(|()| true).map_err(|e| at_path(path, e))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -175,7 +185,7 @@ fn sync_file_range(file: &fs::File, bytes: &Range<u64>, flags: libc::c_uint) -> 
 
 fn options(how: Open) -> OpenOptions {
     let mut options = fs::OpenOptions::new();
-    options.read(true);
+    options.read(true).mode(FILE_MODE);
     match how {
         Open::Read => &mut options,
         Open::Write => options.write(true),

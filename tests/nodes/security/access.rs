@@ -13,6 +13,7 @@ use crate::support::process::wait_until;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::path::PathBuf;
 
 const OPEN: [(&str, &str); 3] =
     [ACLS[0], ("allow.everyone.if.no.acl.found", "true"), ("offsets.topic.num.partitions", "1")];
@@ -159,18 +160,15 @@ fn a_name_adds_no_line_to_the_log() {
 }
 
 #[test]
-fn other_users_cannot_enter_the_metadata_directory() {
+fn other_users_cannot_enter_the_directories_of_a_node() {
     let mut broker = Broker::start(&[]);
-    let dir = broker.data().join("drave-metadata");
-    let mode = || fs::metadata(&dir).unwrap().permissions().mode() & 0o777;
-    assert_eq!(mode() & 0o007, 0);
-    let log = fs::File::open(dir.join("00000000000000000001.wal")).unwrap();
-    let log_mode = || log.metadata().unwrap().permissions().mode() & 0o777;
-    assert_eq!(log_mode() & 0o007, 0);
-    fs::set_permissions(&dir, fs::Permissions::from_mode(0o755)).unwrap();
-    log.set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
+    let mode = |path: &PathBuf| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    let dirs = [broker.data(), broker.data().join("drave-metadata")];
+    assert_eq!(dirs.each_ref().map(|dir| mode(dir) & 0o007), [0, 0]);
+    assert_eq!(mode(&dirs[1].join("00000000000000000001.wal")) & 0o007, 0);
+    dirs.iter().for_each(|dir| fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap());
     broker.restart();
-    assert_eq!((mode(), log_mode()), (0o750, 0o640));
+    assert_eq!(dirs.each_ref().map(mode), [0o750, 0o750]);
 }
 
 #[test]

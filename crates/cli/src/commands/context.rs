@@ -10,6 +10,7 @@ use std::fs::{self, OpenOptions};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use storage::disk::{Disk, RealDisk};
 
 #[derive(Clone, Debug, Args)]
 pub struct ContextArgs {
@@ -115,7 +116,7 @@ fn list(cluster: &ClusterArgs) -> Result<(), CommandError> {
 
 /// Only the user may read the file: it can have passwords.
 fn write_private(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    path.parent().map_or(Ok(()), |dir| RealDisk.create_dir(dir))?;
     let written = path.with_extension("new");
     // A file from an interrupted command may have other permissions.
     let _ = fs::remove_file(&written);

@@ -13,9 +13,11 @@ use regex::Regex;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use storage::compress::{Codec, Compression, compress};
+use storage::disk::FILE_MODE;
 use tar::{Builder, Header};
 use transport::wire::tagged;
 
@@ -64,11 +66,13 @@ impl DebugArgs {
 }
 
 fn create(file: &Path) -> Result<File, CommandError> {
-    File::create_new(file).map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => {
-            CommandError::Refused(format!("{} already exists: choose another file name", file.display()))
+    File::options().write(true).create_new(true).mode(FILE_MODE).open(file).map_err(|error| {
+        match error.kind() {
+            io::ErrorKind::AlreadyExists => {
+                CommandError::Refused(format!("{} already exists: choose another file name", file.display()))
+            }
+            _ => CommandError::Refused(format!("cannot create {}: {error}", file.display())),
         }
-        _ => CommandError::Refused(format!("cannot create {}: {error}", file.display())),
     })
 }
 

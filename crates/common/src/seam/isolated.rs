@@ -119,7 +119,7 @@ impl Disk for IsolatingDisk {
         self.call(dir, |disk, dir| disk.create_dir(dir))
     }
 
-    fn make_private(&self, dir: &Path) -> io::Result<()> {
+    fn make_private(&self, dir: &Path) -> io::Result<bool> {
         self.call(dir, |disk, dir| disk.make_private(dir))
     }
 

@@ -15,11 +15,11 @@ use std::fs::{self, File, Metadata};
 use std::hash::{DefaultHasher, Hasher};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::disk::{RealDisk, create_dir_durably, parent};
+use storage::disk::{Disk, FILE_MODE, RealDisk, create_dir_durably, parent};
 use storage::sync::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
@@ -88,9 +88,14 @@ impl DirectoryBucket {
     async fn create(&self, name: &str) -> BucketResult<FileUpload> {
         let temporary = format!("{name}.{:016x}.tmp", random());
         let sweeps = self.take_sweep(name);
+        let top = name.split_once('/').filter(|_| sweeps).map(|(top, _)| self.root.join(top));
         self.run(&temporary, move |path| {
             create_dir_durably(&RealDisk, parent(path))?;
-            let file = File::create_new(path)?;
+            let file = File::options().write(true).create_new(true).mode(FILE_MODE).open(path)?;
+            if let Some(top) = &top {
+                // Earlier releases left it open. Some file systems have no permissions.
+                let _ = RealDisk.make_private(top);
+            }
             // The new file shows the time of the file server, whose clock may differ from this one.
             if sweeps && let Err(error) = sweep(parent(path), modified(&file.metadata()?)) {
                 tracing::warn!(dir = %parent(path).display(), %error, "cannot delete abandoned temporary files");
@@ -191,7 +196,11 @@ impl FileUpload {
         let renamed = self.bucket.run(&self.name, move |path| {
             let lock;
             if condition != PutCondition::Always {
-                lock = File::create(path.with_file_name(LOCK_FILE))?;
+                lock = File::options()
+                    .append(true)
+                    .create(true)
+                    .mode(FILE_MODE)
+                    .open(path.with_file_name(LOCK_FILE))?;
                 lock.lock()?;
                 let current = if path.try_exists()? { Some(read(path)?.1) } else { None };
                 if !condition.is_met_by(current.as_ref()) {
