@@ -34,6 +34,8 @@ pub struct ValidationRules {
     pub before_max_ms: i64,
     /// `message.timestamp.after.max.ms`
     pub after_max_ms: i64,
+    /// `retention.ms`. `None` if records do not expire.
+    pub retention_ms: Option<u64>,
     /// `cleanup.policy` contains `compact`, so every record needs a key.
     pub compacted: bool,
     /// `compression.type` and its level. `None` stands for `producer`.
@@ -43,13 +45,14 @@ pub struct ValidationRules {
 }
 
 impl Default for ValidationRules {
-    /// Kafka's defaults.
+    /// Kafka's defaults, without retention.
     fn default() -> Self {
         Self {
             max_message_bytes: (1 << 20) + PREFIX_LEN,
             timestamp_type: TimestampType::CreateTime,
             before_max_ms: i64::MAX,
             after_max_ms: 3_600_000,
+            retention_ms: None,
             compacted: false,
             compression: None,
             max_decompressed_bytes: MAX_DECOMPRESSED_BYTES,
@@ -175,9 +178,16 @@ fn check_size(size: usize, rules: &ValidationRules) -> Result<(), InvalidRecords
     if size > limit { Err(InvalidRecords::TooLarge { size, limit }) } else { Ok(()) }
 }
 
-/// Corrects the max timestamp in the header, because the time index relies on it.
+/// Corrects the max timestamp in the header, because the time index and retention rely on it.
+///
+/// A batch with a record that has already outlived the retention gets the time of its arrival there. Its records keep
+/// their timestamps, and every copy of the batch expires at the same time.
 fn set_times(prepared: &mut Prepared, summary: &Summary, rules: &ValidationRules, now: Wall) {
+    let expired_before = rules.retention_ms.map_or(0, |ms| (now.unix_ms() as u64).saturating_sub(ms));
     let max_timestamp = match rules.timestamp_type {
+        TimestampType::CreateTime if summary.min_timestamp < expired_before => {
+            summary.max_timestamp.max(now.unix_ms())
+        }
         TimestampType::CreateTime => summary.max_timestamp,
         TimestampType::LogAppendTime => now.unix_ms(),
     };

@@ -106,6 +106,7 @@ pub struct BatchHeader {
     pub attributes: Attributes,
     pub last_offset_delta: i32,
     pub base_timestamp: i64,
+    /// No record has a later timestamp. If one was older than the retention when it arrived, this is its arrival.
     pub max_timestamp: i64,
     pub producer_id: i64,
     pub producer_epoch: i16,

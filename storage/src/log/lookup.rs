@@ -50,12 +50,49 @@ impl LogReader {
                     latest = Some((entry, nth));
                 }
             }
-            match latest {
-                Some((entry, nth)) => first_at_or_after(view, nth, entry.timestamp, below),
-                None => Ok(None),
-            }
+            let Some((entry, nth)) = latest else { return Ok(None) };
+            let found = match first_at_or_after(view, nth, entry.timestamp, Offset::MAX)? {
+                None if entry.timestamp >= 0 => scan_for_latest(view)?,
+                found => found,
+            };
+            Ok(found.filter(|found| found.offset < below))
         })
     }
+}
+
+/// Finds the latest record if no record has the latest timestamp of the batch headers: that may be a time of arrival.
+fn scan_for_latest(view: &LogView) -> Result<Option<TimestampedOffset>, ViewError> {
+    let mut latest: Option<TimestampedOffset> = None;
+    // From the end, because later segments tend to rule out earlier ones.
+    for nth in (view.segment_of(view.log_start_offset)..view.segments.len()).rev() {
+        let mut least = latest.map_or(0, |latest| latest.timestamp);
+        if latest_timestamp(view, nth)?.is_none_or(|entry| entry.timestamp < least) {
+            continue;
+        }
+        let mut batches = view.batches(nth, view.segments[nth].base_offset().max(view.log_start_offset))?;
+        while let Some(batch) = batches.next_batch()? {
+            if batch.header.max_timestamp >= least
+                && let Some(found) =
+                    latest_record(&batch, view.log_start_offset)?.filter(|it| it.timestamp >= least)
+            {
+                (latest, least) = (Some(found), found.timestamp.saturating_add(1));
+            }
+        }
+    }
+    Ok(latest)
+}
+
+/// The first record of a batch with its latest timestamp, from the offset `start` on.
+fn latest_record(batch: &RawBatch, start: Offset) -> Result<Option<TimestampedOffset>, ReadError> {
+    let mut latest: Option<TimestampedOffset> = None;
+    for record in record_times(batch)? {
+        let (timestamp, offset) = record?;
+        if offset >= start && latest.is_none_or(|latest| timestamp > latest.timestamp) {
+            let leader_epoch = batch.header.partition_leader_epoch;
+            latest = Some(TimestampedOffset { timestamp, offset, leader_epoch });
+        }
+    }
+    Ok(latest)
 }
 
 /// A small active segment has no checksummed timestamp after a restart, and is cheap to scan once.

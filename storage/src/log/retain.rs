@@ -322,6 +322,28 @@ mod tests {
     }
 
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "tests this method")]
+    fn late_records_are_found_by_their_timestamps_and_expire_by_their_arrival() {
+        let mut log = log(&[], 5000);
+        let rules = crate::validate::ValidationRules { retention_ms: Some(1000), ..Default::default() };
+        for timestamp in [10, 30, 20, 30] {
+            let mut batch = BatchBuilder::new(Compression::NONE);
+            batch.push(timestamp, None, Some(b"value"), &[]);
+            let mut batch =
+                crate::validate::validate(&batch.finish().unwrap().to_bytes(), &rules, at(5000).wall)
+                    .unwrap();
+            log.append(&mut batch, AppendOrigin::Client, LeaderEpoch(0), at(5000)).unwrap();
+        }
+        let synced = log.unsynced().unwrap().unwrap().sync().unwrap();
+        log.synced(synced);
+        let found = |timestamp| log.reader().offset_for_timestamp(timestamp, 4).unwrap().map(|it| it.offset);
+        assert_eq!([10, 11, 31].map(found), [Some(0), Some(1), None]);
+        let latest = log.reader().offset_of_max_timestamp(4).unwrap().unwrap();
+        assert_eq!((latest.offset, latest.timestamp), (1, 30));
+        assert_eq!([6000, 6001].map(|now| log.retain(at(now), 4).unwrap().log_start_offset), [0, 4]);
+    }
+
+    #[test]
     fn retention_uses_timestamps_or_else_the_file_time() {
         let cases: [(&str, &[i64], i64, i64, bool); 8] = [
             ("no timestamp", &[NONE], 5000, 6001, true),

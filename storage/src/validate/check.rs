@@ -17,6 +17,8 @@ const INVALID_RECORDS_MAX: usize = 1000;
 pub(super) struct Summary {
     /// -1 if no record has a timestamp.
     pub max_timestamp: i64,
+    /// Negative timestamps stand for none, and count as very high here.
+    pub min_timestamp: u64,
     /// The offset deltas are 0, 1, 2 …
     pub has_sequential_offsets: bool,
 }
@@ -98,7 +100,8 @@ struct Check<'a> {
 
 impl<'a> Check<'a> {
     fn new(header: &'a BatchHeader, rules: &'a ValidationRules, now: Wall) -> Self {
-        let summary = Summary { max_timestamp: NO_TIMESTAMP, has_sequential_offsets: true };
+        let summary =
+            Summary { max_timestamp: NO_TIMESTAMP, min_timestamp: u64::MAX, has_sequential_offsets: true };
         Self { header, rules, now, summary, invalid: Vec::new(), has_bad_timestamp: false }
     }
 
@@ -106,6 +109,7 @@ impl<'a> Check<'a> {
     fn record<S>(&mut self, index: i32, record: &RecordFields<S>) {
         let timestamp = self.header.timestamp_of(record.timestamp_delta);
         self.summary.max_timestamp = self.summary.max_timestamp.max(timestamp);
+        self.summary.min_timestamp = self.summary.min_timestamp.min(timestamp as u64);
         self.summary.has_sequential_offsets &= record.offset_delta == index;
         let no_key = self.rules.compacted && record.key.is_none();
         let has_bad_timestamp = !no_key && !self.accepts(timestamp);

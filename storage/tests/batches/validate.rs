@@ -264,3 +264,22 @@ fn the_number_of_reported_records_is_limited() {
         check(&build(Codec::Zstd, &recs), &ValidationRules { compacted: true, ..ValidationRules::default() });
     assert!(matches!(refused, Err(InvalidRecords::NoKeys { at }) if at.len() == 1000));
 }
+
+#[test]
+fn a_batch_with_an_expired_record_counts_from_its_arrival() {
+    let times = |retention_ms, timestamps: &[i64]| {
+        let batch = build(Codec::None, &Vec::from_iter(timestamps.iter().map(|at| rec(*at, None))));
+        let rules = ValidationRules { retention_ms, ..ValidationRules::default() };
+        let bytes = check(&batch, &rules).expect("a valid batch");
+        let stored = RawBatch { header: BatchHeader::parse(&bytes).expect("a header"), bytes };
+        stored.check_crc().expect("a correct CRC");
+        assert_eq!(stored.bytes[61..], batch[61..], "the records keep their timestamps");
+        stored.header.max_timestamp
+    };
+    assert_eq!(times(Some(1_000), &[NOW / 1_000]), NOW, "seconds");
+    assert_eq!(times(Some(1_000), &[NOW - 1_001, NOW - 900]), NOW);
+    assert_eq!(times(Some(1_000), &[NOW - 1_001, NOW + 5]), NOW + 5);
+    assert_eq!(times(Some(1_000), &[NOW - 1_000, NOW - 900]), NOW - 900);
+    assert_eq!(times(Some(1_000), &[-1]), -1);
+    assert_eq!(times(None, &[5]), 5);
+}

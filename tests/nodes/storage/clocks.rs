@@ -44,9 +44,12 @@ fn shift_clock(node: &mut Broker, days: i64) {
 
 /// Waits until retention has deleted a record from 1970, twice, so that a whole check has passed.
 fn await_retention(user: &User, node: &Broker) {
-    user.drave("topic create old -p 1 -c retention.ms=7d").ok();
+    user.drave("topic create old -p 1").ok();
     for _ in 0..2 {
+        // A record that arrives older than the retention would be kept.
+        user.drave("topic set old retention.ms=-1").ok();
         Wire::connect(&node.address()).produce("old", 0, batch_at(1_000, b"old")).unwrap();
+        user.drave("topic set old retention.ms=7d --yes").ok();
         wait_until("retention", || user.drave("consume old --from start --exit").ok().is_empty());
     }
 }

@@ -94,7 +94,7 @@ impl Filter<'_> {
                 Ok(Kept::Nothing)
             }
             None if self.may_age(header) => {
-                rebuilt(batch, &select(batch, |_| true)?, Some(self.new_horizon()))
+                self.rebuilt(batch, &select(batch, |_| true)?, Some(self.new_horizon()))
             }
             _ => Ok(Kept::All),
         }
@@ -130,7 +130,7 @@ impl Filter<'_> {
         if !kept.contains(&false) && !needs_horizon {
             return Ok(Kept::All);
         }
-        rebuilt(batch, &kept, header.delete_horizon().max(needs_horizon.then(|| self.new_horizon())))
+        self.rebuilt(batch, &kept, header.delete_horizon().max(needs_horizon.then(|| self.new_horizon())))
     }
 
     fn stays(&self, record: &Record<'_>, tombstones_expired: bool) -> bool {
@@ -155,6 +155,20 @@ impl Filter<'_> {
         })
     }
 
+    fn rebuilt(
+        &self,
+        batch: &RawBatch,
+        kept: &[bool],
+        horizon: Option<i64>,
+    ) -> Result<Kept, CompactionError> {
+        let (mut header, body) = retain_records(batch, kept, horizon)?;
+        if self.rules.config.delete {
+            // Retention counts from it, and it may be the arrival of records with older timestamps.
+            header.max_timestamp = batch.header.max_timestamp;
+        }
+        Ok(Kept::Some(Prepared::sealed(header, body.into()).map_err(BuildError::from)?))
+    }
+
     fn new_horizon(&self) -> i64 {
         self.rules.now.unix_ms().saturating_add_unsigned(self.rules.config.delete_retention_ms)
     }
@@ -175,9 +189,4 @@ fn select(
         kept.push(stays(&record));
     }
     Ok(kept)
-}
-
-fn rebuilt(batch: &RawBatch, kept: &[bool], horizon: Option<i64>) -> Result<Kept, CompactionError> {
-    let (header, body) = retain_records(batch, kept, horizon)?;
-    Ok(Kept::Some(Prepared::sealed(header, body.into()).map_err(BuildError::from)?))
 }

@@ -163,6 +163,7 @@ fn rules(topic: &TopicConfig) -> ValidationRules {
         },
         before_max_ms: topic.message_timestamp_before_max_ms,
         after_max_ms: topic.message_timestamp_after_max_ms,
+        retention_ms: TopicPolicy::of(topic).retention.ms,
         compacted: topic.cleanup.compact,
         compression: compression(&topic.compression),
         ..ValidationRules::default()
