@@ -37,7 +37,8 @@ x-settings: &settings
   KAFKA_LISTENERS: BROKER://:19092,HOST://:9092,CONTROLLER://:9093
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: BROKER:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT
   KAFKA_INTER_BROKER_LISTENER_NAME: BROKER
-  # The replication factor is 3, and writes with acks=all require at least two in-sync replicas.
+  # The replication factor is 3, and writes with acks=all require at least two in-sync replicas. These are the defaults from
+  # drave.version 11. The settings also protect a cluster that is upgraded or rolled back.
   KAFKA_DEFAULT_REPLICATION_FACTOR: 3
   KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 3
   KAFKA_MIN_INSYNC_REPLICAS: 2

@@ -68,8 +68,6 @@ listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT
 controller.quorum.bootstrap.servers=localhost:$((first + 10000)),localhost:$((first + 10001)),localhost:$((first + 10002))
 drave.http.listeners=127.0.0.1:$http
 log.dirs=$name
-default.replication.factor=3
-min.insync.replicas=2
 END
 touch "$name.log"
 old_lines=$(wc -l <"$name.log")

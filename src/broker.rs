@@ -36,6 +36,7 @@ mod write_back;
 
 pub use error::BrokerError;
 
+use crate::api::revocation::close_revoked;
 use crate::api::{ControllerContext, Node};
 use crate::services::access::tls_files;
 use clock_keeper::ClockKeeper;
@@ -114,6 +115,7 @@ impl Broker {
         let handles = metadata.handles();
         let controller =
             Arc::new(components.controller_context(handles.metadata.clone(), handles.service.admin.clone()));
+        seam::spawn(close_revoked(controller.clone(), server.login_disconnector()));
         let nodes = controller.clone();
         let nodes = NodeCheck::new(move |client| nodes.is_peer(client));
         let gate = Arc::new(RequestGate::new(handles.service.clone(), controller.clone()));

@@ -1,6 +1,7 @@
 //! DescribeConfigs, AlterConfigs, IncrementalAlterConfigs, ListConfigResources.
 
 mod alter;
+mod defaults;
 pub(super) mod ignored;
 mod loggers;
 mod share_order;
@@ -101,8 +102,9 @@ pub(super) fn authorize_target<'a, N: ServingNode>(
 }
 
 /// The whole configuration of a topic created with the overrides `set`, for the CreateTopics response.
-pub(super) fn of_new_topic(cx: &Context, set: &Overrides) -> Vec<CreatableTopicConfigs> {
-    let described = effective(&cx.node.config, &cx.image()).describe_topic(set);
+pub(super) fn of_new_topic(cx: &Context, set: &Overrides, replicas: usize) -> Vec<CreatableTopicConfigs> {
+    let mut described = effective(&cx.node.config, &cx.image()).describe_topic(set);
+    defaults::of_topic(&mut described, replicas);
     described.into_iter().map(creatable_config).collect()
 }
 

@@ -43,6 +43,7 @@ mod reports;
 mod request_merge;
 mod response_fields;
 mod restored_topics;
+pub(crate) mod revocation;
 mod routes;
 mod sasl;
 mod schemas;

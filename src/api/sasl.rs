@@ -1,7 +1,7 @@
 //! SaslHandshake and SaslAuthenticate, the order in which clients must log in, and the logins of the console.
 
 use super::context::{Context, Node};
-use super::{Api, ApiReply, Handled, tokens};
+use super::{Api, ApiReply, Handled, revocation, tokens};
 use bytes::Bytes;
 use common::audit::{AuditEvent, AuditOutcome};
 use common::metrics::CONNECTIONS;
@@ -134,7 +134,11 @@ fn step(cx: &Context<Node>, request: &'static str, token: &[u8]) -> LoginStep {
     let Some(login) = &cx.peer.login else { return LoginStep::IllegalState };
     let image = cx.node.metadata.image();
     let now = Clock::wall();
-    let step = login.continue_with(token, now, |login| tokens::scram_account(cx, &image, login, now));
+    let mut step = login.continue_with(token, now, |login| tokens::scram_account(cx, &image, login, now));
+    // The secret may have changed since the connection was opened.
+    if matches!(step, LoginStep::Done { .. }) && revocation::is_revoked(&cx.node, &cx.peer) {
+        step = LoginStep::Failed("Authentication failed: the password or token has just been revoked".into());
+    }
     match &step {
         LoginStep::Done { .. } => {
             CONNECTIONS.login(&cx.peer.listener, true);

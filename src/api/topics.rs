@@ -151,7 +151,9 @@ pub(super) fn created(
             result
                 .with_num_partitions(topic.partitions)
                 .with_replication_factor(topic.replication_factor)
-                .with_configs(configs.map(|set| configs::of_new_topic(cx, set)))
+                .with_configs(
+                    configs.map(|set| configs::of_new_topic(cx, set, topic.replication_factor as usize)),
+                )
         }
     }
 }

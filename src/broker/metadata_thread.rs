@@ -123,6 +123,7 @@ async fn start(setup: MetadataSetup, server: &Server) -> Result<MetadataHandles,
     let quotas = Arc::default();
     let context = ControllerContext::new(config, metadata.clone(), admin.clone(), quotas, security);
     let context = Arc::new(context);
+    seam::spawn(crate::api::revocation::close_revoked(context.clone(), server.login_disconnector()));
     let service = PeerService {
         me: bootstrap.me.clone(),
         quorum: quorum.clone(),

@@ -57,14 +57,12 @@ impl PartitionProblem {
 impl TopicRow {
     pub fn new(image: &MetadataImage, topic: &TopicImage) -> TopicRow {
         let min_insync = image.configs.effective_min_insync(&topic.name);
-        let problems = topic.partitions().filter_map(|partition| {
-            let counted = partition.replicas.len() - partition.first_copies().count();
-            PartitionProblem::of(partition, min_insync.min(counted))
-        });
+        let problems =
+            topic.partitions().filter_map(|it| PartitionProblem::of(it, it.required_isr(min_insync)));
         TopicRow {
             name: topic.name.clone(),
             partitions: topic.partition_count(),
-            replicas: topic.partition(0).map_or(0, |first| first.settled_replicas().count()),
+            replicas: topic.replication_factor(),
             problem: problems.min(),
         }
     }

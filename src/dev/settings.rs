@@ -111,11 +111,9 @@ pub fn of_node(
     let replicas = ports.len().min(3);
     let replication = [
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".into(),
-        format!("default.replication.factor={replicas}"),
         format!("offsets.topic.replication.factor={replicas}"),
         format!("transaction.state.log.replication.factor={replicas}"),
         format!("share.coordinator.state.topic.replication.factor={replicas}"),
-        format!("min.insync.replicas={}", replicas.div_ceil(2)),
     ];
     let defaults = DEFAULTS.iter().map(|setting| (*setting).to_owned()).chain(replication);
     Ok(defaults.chain(placement).chain(options.overrides.iter().cloned()).collect())

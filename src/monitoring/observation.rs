@@ -137,12 +137,13 @@ pub struct ProcessObservation {
 impl HostedPartition {
     /// `None` if the metadata does not have the partition any more.
     fn of(replica: &Replica, image: &MetadataImage) -> Option<HostedPartition> {
+        let partition = image.topics.partition(replica.id())?;
         Some(HostedPartition {
             topic: replica.topic().clone(),
             number: replica.id().partition.to_string(),
-            image: image.topics.partition(replica.id())?.clone(),
+            image: partition.clone(),
             offsets: replica.published_offsets(),
-            min_insync: replica.min_insync(),
+            min_insync: replica.min_insync().for_replicas(partition.settled_replicas().count()),
             size: replica.size(),
             segments: replica.segment_count(),
             producer_ids: replica.producer_count(),

@@ -16,7 +16,7 @@ use config::{
 use coordinator::group::backup::SavedOffset;
 use host::configs;
 use metadata::MetadataImage;
-use metadata::change::{AclBinding, ClientQuota, ScramUser};
+use metadata::change::{AclBinding, ClientQuota, DRAVE_VERSION, ScramUser};
 use metadata::image::{ConfigResource, ResourceKind, TopicImage};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,8 @@ pub(super) struct ClusterBackup {
 pub(super) struct BackupExtension {
     /// The ACLs that needed activation, and had it.
     pub activated_acls: Vec<AclBinding>,
-    /// The effective values of the broker settings that topics and groups inherit, and [`BACKUP_ALL_TOPICS`].
+    /// The effective values of the broker settings that topics and groups inherit, [`BACKUP_ALL_TOPICS`], and since
+    /// 0.9.0 the level of `drave.version`.
     pub defaults: Overrides,
     pub access: SavedAccess,
     pub record: BackupRecord,
@@ -119,6 +120,7 @@ impl BackupExtension {
             .map(|resource| configs::overrides(image, &resource));
         let mut defaults = saved_defaults(&config.layers_with(&all, &own));
         defaults.extend(all_topics.then(|| (BACKUP_ALL_TOPICS.to_owned(), "true".to_owned())));
+        defaults.insert(DRAVE_VERSION.to_owned(), image.drave_version().to_string());
         BackupExtension {
             activated_acls: image.acls.activated().collect(),
             defaults,

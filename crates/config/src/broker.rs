@@ -24,14 +24,6 @@ pub struct Roles {
     pub controller: bool,
 }
 
-/// The replication factor of an internal topic. Unless set explicitly, it is limited by the number of brokers, so that
-/// a single node works without configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicationFactor {
-    pub wanted: i16,
-    pub explicit: bool,
-}
-
 /// The heartbeats of brokers to the controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BrokerHeartbeats {
@@ -98,23 +90,6 @@ pub struct BrokerConfig {
     pub telemetry: TelemetrySettings,
 }
 
-impl ReplicationFactor {
-    /// The replication factor for a cluster with this number of brokers, including those that are expected to register.
-    pub fn with_brokers(self, brokers: usize) -> i16 {
-        if self.explicit {
-            self.wanted
-        } else {
-            self.wanted.min(i16::try_from(brokers).unwrap_or(i16::MAX)).max(1)
-        }
-    }
-}
-
-impl SettingType for ReplicationFactor {
-    fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<ReplicationFactor, InvalidSetting> {
-        Ok(ReplicationFactor { wanted: read.int(name) as i16, explicit: read.is_set(name) })
-    }
-}
-
 impl Default for BrokerConfig {
     /// The configuration without any settings: one node on `localhost:9092`.
     fn default() -> BrokerConfig {
@@ -142,6 +117,11 @@ impl BrokerConfig {
     /// Whether a setting has an explicit value, even if that equals the default.
     pub fn is_set(&self, name: &'static str) -> bool {
         self.layers.is_set(name)
+    }
+
+    /// `min.insync.replicas` in the file of this node.
+    pub fn configured_min_insync(&self) -> Option<usize> {
+        self.layers.fixed.get(MIN_INSYNC_REPLICAS)?.trim().parse().ok()
     }
 
     /// The log directories that receive no new replicas (KIP-1066). `dynamic` overrides the static value.

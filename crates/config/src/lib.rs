@@ -33,10 +33,12 @@ mod pattern;
 mod priorities;
 mod read;
 mod redrive_policy;
+mod replicas;
 mod rules;
 mod secret_mistakes;
 pub mod security;
 mod settings;
+mod share_defaults;
 mod share_filter;
 mod sources;
 mod sqs_security;
@@ -49,8 +51,7 @@ mod validate;
 
 pub use args::{AFTER_HELP, Args};
 pub use broker::{
-    BrokerConfig, CORDONED_LOG_DIRS, HostEnvironment, METADATA_DIR, MIN_INSYNC_REPLICAS, ReplicationFactor,
-    Roles,
+    BrokerConfig, CORDONED_LOG_DIRS, HostEnvironment, METADATA_DIR, MIN_INSYNC_REPLICAS, Roles,
 };
 pub use check::{InvalidSetting, Value, check, expected};
 pub use client::ClientConfig;
@@ -70,6 +71,7 @@ pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use priorities::TopicPriorities;
 pub use read::QuorumVoter;
 pub use redrive_policy::{MAX_RECEIVES, RedrivePolicy};
+pub use replicas::{MinInsync, ReplicationFactor};
 pub use secret_mistakes::{BACKUP_KEY, SecretMistake};
 pub use security::{Secret, SecurityConfig};
 pub use settings::{
@@ -82,6 +84,7 @@ pub use settings::{
     StreamsMemberSettings, Temporality, TieringConfig, TopicConfig, has_share_settings,
 };
 pub use settings::{GroupSetting, MirrorRule, TopicSetting, TypedKey};
+pub use share_defaults::ShareDefaults;
 pub use share_filter::ShareFilter;
 pub use sources::kerberos_file;
 pub use sqs_security::SqsSecurity;

@@ -36,7 +36,9 @@ mod tests {
             for count in [1, 1_000] {
                 let own =
                     [other, (MAX_RECEIVES, &count.to_string())].map(|(key, it)| (key.into(), it.into()));
-                let settings = BrokerConfig::default().share_groups.of(Some(&Overrides::from(own)));
+                let settings = BrokerConfig::default()
+                    .share_groups
+                    .of(Some(&Overrides::from(own)), crate::ShareDefaults::Safe);
                 assert_eq!(settings.delivery_count_limit, count);
             }
         }

@@ -172,8 +172,8 @@ impl ControllerTask {
         let image = self.images.images.load_full();
         let announced = self.announced.filter(|(announced, _)| *announced == term);
         let term_age = announced.map(|(_, at)| at.elapsed());
-        let env = self.env.clone();
-        let decide = move || DecidedBatch::new(&mut env.lock(), image, term, term_age, waiting);
+        let (env, voters) = (self.env.clone(), self.status.borrow().voters.len());
+        let decide = move || DecidedBatch::new(&mut env.lock(), image, term, term_age, voters, waiting);
         let Some(batch) = self.quorum.compute(decide).await else { return VecDeque::new() };
         let outcome = commit(&self.quorum, term, batch.base_index, batch.entry).await;
         if outcome.is_ok() {
@@ -234,10 +234,12 @@ impl DecidedBatch {
         image: Arc<MetadataImage>,
         term: u64,
         term_age: Option<Duration>,
+        voters: usize,
         mut left: VecDeque<PendingCommand>,
     ) -> DecidedBatch {
         let (mut batch, mut decided) = (DecisionBatch::new(image.clone(), term), Vec::new());
         batch.term_age = term_age.unwrap_or_default();
+        batch.voters = voters;
         if term_age.is_none() {
             batch.announce(env.node);
         }

@@ -33,6 +33,8 @@ pub(super) struct DecisionBatch {
     bytes: usize,
     /// See [`Inputs::term_age`].
     pub term_age: Duration,
+    /// See [`Inputs::voters`].
+    pub voters: usize,
 }
 
 impl DecisionBatch {
@@ -40,7 +42,7 @@ impl DecisionBatch {
     pub fn new(image: Arc<MetadataImage>, term: u64) -> DecisionBatch {
         let scratch = MetadataImage::clone(&image);
         let entry = MetadataEntry { term, predecessor: scratch.last_entry, changes: Vec::new() };
-        DecisionBatch { scratch, entry, bytes: 0, term_age: Duration::MAX }
+        DecisionBatch { scratch, entry, bytes: 0, term_age: Duration::MAX, voters: 1 }
     }
 
     /// Records that `node` is the active controller from now on.
@@ -68,6 +70,7 @@ impl DecisionBatch {
             expiry_time: env.clock.for_expiry(env.clock.now()).wall,
             index: self.entry.predecessor + 1,
             term_age: self.term_age,
+            voters: self.voters,
             seed: (env.fresh_id)().as_u64_pair().1,
             fresh_id: &mut *env.fresh_id,
             policy: &env.policy,

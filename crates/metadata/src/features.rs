@@ -10,6 +10,7 @@
 
 use super::MetadataImage;
 use super::change::{DRAVE_VERSION, SupportedFeature};
+use config::ShareDefaults;
 use storage::kafka_releases::{self, FIRST, INITIAL, NEWEST};
 
 pub const METADATA_VERSION: &str = kafka_releases::METADATA_VERSION;
@@ -87,6 +88,16 @@ pub fn has_crash_reports(image: &MetadataImage) -> bool {
 /// Whether every node syncs records before it confirms them, without `flush.messages=1`.
 pub fn has_durable_logs(image: &MetadataImage) -> bool {
     image.drave_version() >= NEWEST_LEVEL
+}
+
+/// Whether every controller gives new topics several replicas by default.
+pub fn replicates_by_default(image: &MetadataImage) -> bool {
+    image.drave_version() >= NEWEST_LEVEL
+}
+
+/// The behaviour of share groups without settings at a level of `drave.version`, which may be that of a backup.
+pub fn share_defaults(drave_version: i16) -> ShareDefaults {
+    if drave_version >= 11 { ShareDefaults::Safe } else { ShareDefaults::Kafka }
 }
 
 /// The error message for a setting of a topic or group that there can be nodes without. `None` if all nodes know it.

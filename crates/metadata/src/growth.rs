@@ -19,6 +19,7 @@ fn apply<C: Command>(image: &mut MetadataImage, command: &C, policy: &Policy) {
     let seed = BuildHasherDefault::<DefaultHasher>::default().hash_one(image.topics.partition_count());
     let mut inputs = Inputs {
         term_age: std::time::Duration::MAX,
+        voters: 1,
         now,
         expiry_time: now.wall,
         index: 1,

@@ -3,14 +3,15 @@
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
 use futures_util::task::AtomicWaker;
 use storage::sync::Mutex;
 use thiserror::Error;
 use tokio::sync::Notify;
+use transport::wire::ClientInfo;
 
 /// The shutdown phase of a connection. It only advances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +31,8 @@ pub(super) struct ConnectionControl {
     task: AtomicWaker,
     /// See [`ConnectionRegistry::close_clients`].
     is_of_client: AtomicBool,
+    /// Set on a listener with SASL.
+    client: OnceLock<Arc<ClientInfo>>,
 }
 
 impl ConnectionControl {
@@ -40,6 +43,11 @@ impl ConnectionControl {
 
     pub fn mark_as_client(&self) {
         self.is_of_client.store(true, Ordering::Relaxed);
+    }
+
+    /// Makes the connection known to [`ConnectionRegistry::close_logins`].
+    pub fn track_login(&self, client: &Arc<ClientInfo>) {
+        self.client.get_or_init(|| client.clone());
     }
 
     fn advance(&self, phase: ShutdownPhase) {
@@ -161,6 +169,15 @@ impl ConnectionRegistry {
         let table = self.table.lock();
         let clients = table.controls.values().filter(|control| control.is_of_client.load(Ordering::Relaxed));
         clients.for_each(|control| control.close());
+    }
+
+    /// Closes the connections with SASL whose clients are `chosen`, and returns their number.
+    pub fn close_logins(&self, chosen: &dyn Fn(&ClientInfo) -> bool) -> usize {
+        // New connections must not wait for the checks.
+        let mut controls = Vec::from_iter(self.table.lock().controls.values().cloned());
+        controls.retain(|control| control.client.get().is_some_and(|client| chosen(client)));
+        controls.iter().for_each(|control| control.close());
+        controls.len()
     }
 
     /// Waits until all connections are closed.

@@ -167,6 +167,12 @@ impl Server {
         move || registry.close_clients()
     }
 
+    /// The same for the connections with SASL whose clients its argument chooses. It returns their number.
+    pub fn login_disconnector(&self) -> impl Fn(&dyn Fn(&ClientInfo) -> bool) -> usize + Send + use<> {
+        let registry = self.shared.registry.clone();
+        move |chosen| registry.close_logins(chosen)
+    }
+
     /// Closes the listeners, gives connections up to `grace` to answer the requests that they have read, and closes
     /// them.
     pub async fn stop(&self, grace: Duration) {

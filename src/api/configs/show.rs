@@ -1,8 +1,8 @@
 //! DescribeConfigs and ListConfigResources.
 
-use super::{Refused, authorize, loggers, resource, type_code};
+use super::{Refused, authorize, defaults, loggers, resource, type_code};
 use crate::api::authorizer::Resource;
-use crate::api::context::{Context, Node};
+use crate::api::context::{Context, Node, ServingNode};
 use crate::api::reply::message;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled};
@@ -20,7 +20,7 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::topic_name_error;
-use metadata::image::{ConfigResource, ResourceKind};
+use metadata::image::{ConfigResource, ResourceKind, TopicImage};
 use metadata::principals::only_principals;
 use std::collections::HashSet;
 use transport::wire::tagged;
@@ -152,11 +152,17 @@ fn entries(
     let set = overrides(image, &resource);
     match resource.kind {
         ResourceKind::Topic => {
-            check_topic(image, &resource.name)?;
-            Ok(broker.describe_topic(&set))
+            let replicas = existing_topic(image, &resource.name)?.replication_factor();
+            let mut entries = broker.describe_topic(&set);
+            defaults::of_topic(&mut entries, replicas);
+            Ok(entries)
         }
         ResourceKind::Broker if resource.name.is_empty() => Ok(broker.describe_cluster_default()),
-        ResourceKind::Broker if resource.name == cx.node.config.node_id.to_string() => Ok(broker.describe()),
+        ResourceKind::Broker if resource.name == cx.node.config.node_id.to_string() => {
+            let mut entries = broker.describe();
+            defaults::of_broker(&mut entries, cx.node.controller(), image);
+            Ok(entries)
+        }
         ResourceKind::Broker => Err((
             ErrorCode::InvalidRequest,
             format!(
@@ -167,17 +173,21 @@ fn entries(
         ResourceKind::Group | ResourceKind::ClientMetrics if resource.name.is_empty() => {
             Err((ErrorCode::InvalidRequest, "the resource name is empty".into()))
         }
-        ResourceKind::Group => Ok(broker.describe_group(&set)),
+        ResourceKind::Group => {
+            let mut entries = broker.describe_group(&set);
+            defaults::of_group(&mut entries, &set, image);
+            Ok(entries)
+        }
         ResourceKind::ClientMetrics => Ok(broker.describe_client_metrics(&set)),
     }
 }
 
-fn check_topic(image: &MetadataImage, name: &str) -> Result<(), Refused> {
+fn existing_topic<'a>(image: &'a MetadataImage, name: &str) -> Result<&'a TopicImage, Refused> {
     if topic_name_error(name).is_some() {
         return Err((ErrorCode::InvalidTopicException, format!("invalid topic name {name:?}")));
     }
     match image.topics.by_name(name) {
-        Some(_) => Ok(()),
+        Some(topic) => Ok(topic),
         None => Err((ErrorCode::UnknownTopicOrPartition, format!("unknown topic {name}"))),
     }
 }

@@ -15,10 +15,10 @@ mod offset_topic_ids;
 mod offset_turns;
 mod offsets;
 mod queue_commits;
-mod queue_offsets;
 mod share;
 mod share_describe;
 mod share_offsets;
+mod start_offsets;
 mod streams;
 mod transactional_offsets;
 

@@ -7,7 +7,7 @@ use super::leadership::read_as_coordinator;
 use super::offset_topic_ids::RequestedIds;
 use super::offset_turns::{GROUPS_PER_TURN, respond_in_turns};
 use super::queue_commits::reset_invalid_offsets;
-use super::queue_offsets::within_queues;
+use super::start_offsets::{know_partitions, within_logs};
 use super::{authorize, call, code, code_of, in_order, name_of, string, text};
 use crate::api::authorizer::Resource;
 use crate::api::context::{BrokerContext, Context};
@@ -309,16 +309,18 @@ fn no_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
         log_epoch: None,
         metadata,
         topic_id,
+        is_start: false,
         error,
     }
 }
 
 async fn fetch_one(node: Arc<BrokerContext>, fetch: FetchOffsets) -> (FetchOffsets, FetchOffsetsReply) {
     loaded_if_elected(&node, &fetch.group).await;
+    know_partitions(&node, &fetch).await;
     let reply = read_as_coordinator(&node, &fetch.group, node.services.groups.fetch(fetch.clone())).await;
     let reply = without_recreated(reply, || node.metadata.image(), catch_up(&node.metadata)).await;
     let reply = with_displaced(&node, &fetch, reply).await;
-    let reply = within_queues(&node, &fetch, reply).await;
+    let reply = within_logs(&node, &fetch, reply).await;
     (fetch, reply)
 }
 
@@ -524,6 +526,7 @@ mod tests {
             log_epoch: Some(LeaderEpoch(3)),
             metadata: "m".into(),
             topic_id: Uuid::from_u128(*topic),
+            is_start: false,
             error: None,
         });
         Ok(vec![FetchedTopic { name: "t".into(), partitions: partitions.collect() }])

@@ -4,7 +4,7 @@
 //! is checked before it is stored. As in Kafka the commit succeeds, but the group continues at the log start offset,
 //! like any group of a queue without a valid offset.
 
-use super::queue_offsets::CONCURRENT_REQUESTS;
+use super::start_offsets::CONCURRENT_REQUESTS;
 use crate::api::context::BrokerContext;
 use common::types::{ErrorCode, LeaderEpoch, SharePartitionKey, TopicPartition};
 use coordinator::group::command::{CommitOffsets, CommitPartition, CommitTopic};

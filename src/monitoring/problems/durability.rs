@@ -5,17 +5,19 @@ use super::replicas::add_replicas_command;
 use crate::api::BrokerContext;
 use crate::services::topics::auto_create::{self, StateTopic};
 use common::problems::{Problem, id_list};
-use common::types::BrokerId;
-use config::{BrokerConfig, MIN_INSYNC_REPLICAS, Overrides, TopicConfig};
+use common::types::{BrokerId, counted};
+use config::{BrokerConfig, MIN_INSYNC_REPLICAS, MinInsync, has_internal_name, stays_on_disk};
 use metadata::MetadataImage;
 use metadata::controller::NewTopic;
 use metadata::image::{ConfigResource, TopicImage};
+use std::sync::Arc;
 
 /// The first controller's `min.insync.replicas` becomes the dynamic default, which takes precedence over every file.
 pub(super) fn ignored_minimum(config: &BrokerConfig, image: &MetadataImage) -> Option<Problem> {
-    let effective = image.configs.min_insync(&ConfigResource::all_brokers())?;
-    let configured = TopicConfig::resolve(config, &Overrides::new()).min_insync_replicas as usize;
-    if !config.is_set(MIN_INSYNC_REPLICAS) || configured == effective {
+    let configured = config.configured_min_insync().filter(|_| image.cluster_id.is_some())?;
+    let stored = image.configs.min_insync(&ConfigResource::all_brokers());
+    let effective = stored.unwrap_or(MinInsync::DEFAULT.for_replicas(image.brokers.iter().count()));
+    if configured == effective {
         return None;
     }
     let apply = format!("`drave config set node default min.insync.replicas={configured}`");
@@ -36,6 +38,27 @@ pub(super) fn ignored_minimum(config: &BrokerConfig, image: &MetadataImage) -> O
         config.node_id
     );
     Some(Problem::new(summary, consequence, remedy).warning())
+}
+
+/// Topics keep the replicas of their creation, however the cluster grows. [`internal_topics`] covers the brokers' own.
+pub(super) fn single_copies(image: &MetadataImage) -> Vec<Problem> {
+    const NAMED: usize = 3;
+    let factor = image.brokers.iter().count().min(3);
+    let is_single = |topic: &&Arc<TopicImage>| {
+        let is_internal = has_internal_name(&topic.name) || stays_on_disk(&topic.name);
+        factor > 1 && !is_internal && topic.partitions().any(|partition| partition.replicas.len() == 1)
+    };
+    let topics = Vec::from_iter(image.topics.iter().filter(is_single));
+    let Some(first) = topics.first() else { return vec![] };
+    let named = Vec::from_iter(topics.iter().take(NAMED).map(|topic| topic.name.as_str()));
+    let more = if topics.len() > NAMED { ", …" } else { "" };
+    let each = if topics.len() > 1 { " to each" } else { "" };
+    let problem = Problem::new(
+        format!("{} with only one copy: {}{more}", counted(topics.len(), "topic"), named.join(", ")),
+        "records are unavailable while their node is down, and lost with its disk",
+        format!("add replicas{each}: {}", add_replicas_command(first, factor)),
+    );
+    vec![named.into_iter().fold(problem.warning(), Problem::topic)]
 }
 
 /// An internal topic keeps the replicas and the minimum of its creation, however the cluster grows.
@@ -117,8 +140,9 @@ fn low_minimum(
 ) -> Option<Problem> {
     let StateTopic { name, min_isr_key, feature, .. } = internal;
     let planned: usize = plan.overrides().get(MIN_INSYNC_REPLICAS)?.parse().ok()?;
+    let factor = replication_factor(topic);
     let (minimum, wanted) =
-        (image.configs.effective_min_insync(name), planned.min(replication_factor(topic)));
+        (image.configs.effective_min_insync(name).for_replicas(factor), planned.min(factor));
     (minimum < wanted).then(|| {
         let accept = |key| format!("; or accept the risk: set {key}={minimum} and restart the nodes");
         let accept = min_isr_key.map(accept).unwrap_or_default();
@@ -141,7 +165,7 @@ mod tests {
         let fixed = in_file.iter().map(|value| (MIN_INSYNC_REPLICAS.into(), (*value).into())).collect();
         let config = BrokerConfig::new(Layers { fixed, ..Layers::default() }, HostEnvironment::default());
         let (resource, key) = (ConfigResource::all_brokers(), MIN_INSYNC_REPLICAS.into());
-        let mut image = MetadataImage::default();
+        let mut image = MetadataImage { cluster_id: Some("c".into()), ..MetadataImage::default() };
         image.apply_all(&[Change::ConfigSet(ConfigSet { resource, key, value: in_cluster.into() })]).unwrap();
         ignored_minimum(&config.unwrap(), &image).map(|problem| problem.remedy)
     }

@@ -29,6 +29,7 @@ type Check<Context> = (&'static str, fn(&Context) -> Vec<Problem>);
 /// These visit every partition, so they run only after a change of the metadata.
 const IMAGE_CHECKS: &[Check<MetadataImage>] = &[
     ("election", elections::waiting),
+    ("replication_factor", durability::single_copies),
     ("restore", cluster::waiting_restores),
     ("restore", cluster::awaited_brokers),
     ("restore", cluster::missing_logs),

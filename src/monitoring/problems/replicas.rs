@@ -51,8 +51,9 @@ pub(super) fn data_loss(node: &BrokerContext) -> Vec<Problem> {
 
 pub(super) fn too_few_replicas(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
-    let minimums =
-        node.replicas.one_per_topic().into_iter().map(|replica| (replica.id().topic, replica.min_insync()));
+    // The default minimum never exceeds the replicas.
+    let replicas = node.replicas.one_per_topic().into_iter();
+    let minimums = replicas.map(|replica| (replica.id().topic, replica.min_insync().for_replicas(1)));
     let minimums: BTreeMap<_, _> = minimums.filter(|(_, minimum)| *minimum > 1).collect();
     let check = |(id, minimum)| below_minimum(&image, image.topics.by_id(id)?, minimum);
     minimums.into_iter().filter_map(check).collect()

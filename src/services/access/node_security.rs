@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::sync::Mutex;
+use tokio::sync::watch;
 use transport::dialer::Dialers;
 use transport::sasl::KerberosError;
 use transport::tls::{
@@ -29,6 +30,7 @@ pub struct NodeSecurity {
     /// Locked during each change, so that one cannot undo another.
     files: Arc<Mutex<TlsFiles>>,
     file_refusal: Arc<Mutex<Option<FileRefusal>>>,
+    reloads: watch::Sender<()>,
 }
 
 /// A changed file that is not in effect. Each check tries it again, because a certificate can become valid later.
@@ -89,6 +91,11 @@ impl NodeSecurity {
     /// The security of a listener. That of a listener with PLAINTEXT is empty.
     pub fn of(&self, listener: &str) -> Arc<ServerSecurity> {
         self.listeners.get(listener).cloned().unwrap_or_default()
+    }
+
+    /// Changes after dynamic settings were applied, which may contain the passwords of PLAIN.
+    pub(crate) fn reloads(&self) -> watch::Receiver<()> {
+        self.reloads.subscribe()
     }
 
     /// Whether the stored dynamic configuration could not be applied.
@@ -201,7 +208,7 @@ impl NodeSecurity {
     }
 
     /// Reads key stores, trust stores and users again, with the dynamic configuration of this node. Open connections
-    /// keep theirs. If one listener refuses its settings, no listener changes.
+    /// keep their certificates. If one listener refuses its settings, no listener changes.
     pub fn reload(
         &self,
         config: &BrokerConfig,
@@ -230,6 +237,7 @@ impl NodeSecurity {
             report_own_certificates(&security);
             *loaded = files;
             *self.file_refusal.lock() = None;
+            self.reloads.send_replace(());
         }
         Ok(())
     }

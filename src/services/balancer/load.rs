@@ -44,6 +44,7 @@ pub(super) struct ReplicaLoad {
     pub bytes: u64,
     pub end: Offset,
     pub rates: [u64; 2],
+    /// 1 unless it is set: the default never exceeds the replicas.
     pub min_insync: usize,
     /// It is damaged, or a future replica.
     pub is_unsettled: bool,
@@ -60,7 +61,7 @@ impl BrokerLoad {
             bytes: replica.size(),
             end: replica.published_offsets().log_end,
             rates: replica.traffic().rates(window),
-            min_insync: replica.min_insync(),
+            min_insync: replica.min_insync().for_replicas(1),
             is_unsettled: !replica.damaged_ranges().is_empty(),
         };
         let futures = table.moves().futures().into_iter().map(|copy| {

@@ -5,30 +5,21 @@ use common::problems::Problem;
 use common::types::{BrokerId, counted};
 use coordinator::group::census::{GroupCounts, GroupTally};
 
-/// Half of the groups that have metrics by default.
-const MANY_GROUPS: usize = 1_000;
-/// About 20 MiB.
-const MANY_OFFSETS: usize = 100_000;
-
 pub(crate) fn problems(services: &Services) -> Vec<Problem> {
     Vec::from_iter(warning(services.broker.id, &services.group_counts.borrow()))
 }
 
-fn is_many(tally: GroupTally) -> bool {
-    tally.groups >= MANY_GROUPS || tally.offsets >= MANY_OFFSETS
-}
-
 fn warning(node: BrokerId, counts: &GroupCounts) -> Option<Problem> {
-    let GroupTally { groups, offsets } = Some(counts.unused).filter(|unused| is_many(*unused))?;
-    let time = if is_many(counts.unused_within_a_day) { "1h" } else { "1d" };
+    let GroupTally { groups, offsets } = Some(counts.unused).filter(|unused| unused.is_many())?;
+    let time = if counts.unused_within_a_day.is_many() { "1h" } else { "1d" };
     let problem = Problem::new(
         format!(
             "node {node} keeps {} of {} without consumers",
             counted(offsets, "offset"),
             counted(groups, "abandoned group")
         ),
-        "they take memory until offsets.retention.minutes has passed, and the longest unused groups lose their \
-         lag metrics",
+        "they take memory, the longest unused groups lose their lag metrics, and those that committed for less than 12 \
+         hours lose their offsets after offsets.retention.minutes, even if their topics keep the records",
         format!(
             "`drave group prune --unused-for {time}` lists such groups; add --prefix to delete those of one \
              application, and give that application a fixed group.id, or stop it from committing offsets"

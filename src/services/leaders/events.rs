@@ -56,8 +56,8 @@ pub fn role_changed(services: &Arc<Services>, change: &RoleChange) {
     }
 }
 
-/// Applies a new image: the number of the coordinators' partitions, the removal of offsets whose topics were deleted
-/// for good, and the settings of share groups and schedule topics.
+/// Applies a new image: the number of the coordinators' partitions, the growth of topics, the removal of offsets whose
+/// topics were deleted for good, and the settings of share groups and schedule topics.
 pub(crate) fn topics_changed(services: &Services, older: &MetadataImage, newer: &MetadataImage) {
     set_partition_counts(services, newer);
     if !has_share_groups(newer) {
@@ -65,6 +65,10 @@ pub(crate) fn topics_changed(services: &Services, older: &MetadataImage, newer: 
     }
     for resource in newer.configs.changed_since(&older.configs) {
         settings_changed(services, resource, newer);
+    }
+    let grown = newer.topics.grown_since(&older.topics);
+    if !grown.is_empty() {
+        services.groups.topics_grown(grown);
     }
     // A topic that can be restored keeps its offsets.
     let topics = newer.topics.lost_since(&older.topics);

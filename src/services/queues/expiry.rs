@@ -23,7 +23,7 @@ fn groups_with_ttl(services: &Services) -> Vec<(Arc<Replica>, String)> {
     let mut found = vec![];
     for replica in led_queues(services).into_iter().filter(|_| has_share_groups(&image)) {
         let has_ttl = |group: &String| {
-            replica.has_record_ttl() || image.configs.share_group(group, defaults).time_to_live.is_some()
+            replica.has_record_ttl() || image.share_group(group, defaults).time_to_live.is_some()
         };
         found.extend(
             replica.queue().groups().into_iter().filter(has_ttl).map(|group| (replica.clone(), group)),

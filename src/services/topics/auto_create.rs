@@ -1,7 +1,7 @@
 //! Creates topics on their first use, and defines the internal ones.
 
 use common::types::ErrorCode;
-use config::{BrokerConfig, REMOTE_STORAGE, TopicSetting};
+use config::{BrokerConfig, MinInsync, REMOTE_STORAGE, TopicSetting};
 use host::LocalBroker;
 use metadata::MetadataImage;
 use metadata::controller::{
@@ -68,12 +68,11 @@ pub fn internal_topics(broker: &LocalBroker, image: &MetadataImage) -> Vec<(&'st
 
 /// As in Kafka, the defaults that this broker sets take precedence over those of the controller.
 pub(crate) fn topic_with_defaults(config: &BrokerConfig, name: &str) -> NewTopic {
-    let if_set = |key, value| if config.is_set(key) { value } else { -1 };
-    let factor = if_set("default.replication.factor", config.topics.replication_factor);
+    let factor = config.topics.replication_factor;
     NewTopic {
         name: name.to_owned(),
-        partitions: if_set("num.partitions", config.topics.partitions),
-        replication_factor: factor.try_into().unwrap_or(i16::MAX),
+        partitions: if config.is_set("num.partitions") { config.topics.partitions } else { -1 },
+        replication_factor: if factor.explicit { factor.wanted } else { -1 },
         ..NewTopic::default()
     }
 }
@@ -99,8 +98,8 @@ pub(crate) fn schemas_topic(broker: &LocalBroker, image: &MetadataImage) -> NewT
     const SEGMENT_BYTES: i32 = 16 << 20;
     let (config, brokers) = (&broker.config, expected_brokers(broker, image));
     let replication_factor = config.offsets.topic_replication_factor.with_brokers(brokers);
-    let mut configs =
-        state_configs(replication_factor, (replication_factor - 1).clamp(1, 2).into(), SEGMENT_BYTES);
+    let min_isr = MinInsync::DEFAULT.for_replicas(replication_factor as usize);
+    let mut configs = state_configs(replication_factor, min_isr as i32, SEGMENT_BYTES);
     let tiered = [
         (REMOTE_STORAGE, "true"),
         (TopicSetting::RETENTION_MS.name, "-1"),
@@ -195,27 +194,9 @@ fn reason(topic: &str, ApiError { code, message }: &ApiError) -> String {
 
 fn expected_brokers(broker: &LocalBroker, image: &MetadataImage) -> usize {
     let voters = broker.metadata.status().borrow().voters.len();
-    expected_broker_count(&broker.config, image, voters)
+    metadata::expected_brokers(&broker.config, image, voters)
 }
 
-/// The number of brokers after the cluster has started completely, as far as this node can know. If this broker is a
-/// controller too, all controllers are assumed to be brokers. A user's topic shows that the operator has put the
-/// cluster into use with its present brokers.
-fn expected_broker_count(config: &BrokerConfig, image: &MetadataImage, voters: usize) -> usize {
-    let configured = config.controllers.voters.len().max(config.controllers.bootstrap_servers.len());
-    let controllers = if config.roles.controller { voters.max(configured) } else { 0 };
-    let is_standalone = configured == 0 && config.controller_listener_names.is_empty();
-    let is_in_use = is_standalone || image.topics.iter().any(|topic| !is_state_topic(&topic.name));
-    let replicas = if is_in_use { 0 } else { config.topics.replication_factor.max(0) as usize };
-    image.brokers.iter().count().max(controllers).max(replicas)
-}
-
-fn is_state_topic(name: &str) -> bool {
-    INTERNAL_TOPICS.iter().any(|internal| internal.name == name)
-}
-
-/// The default replication factor is limited by the expected `brokers`, not by those that have started, because no
-/// replicas are added later.
 fn offsets_topic(config: &BrokerConfig, brokers: usize) -> NewTopic {
     let settings = &config.offsets;
     let set = |key: &str, value: String| (key.to_owned(), Some(value));
@@ -270,48 +251,12 @@ fn state_configs(replication_factor: i16, min_isr: i32, segment_bytes: i32) -> V
 #[cfg(test)]
 mod tests {
     use super::*;
-    use common::types::{BrokerEpoch, Uuid};
     use config::{HostEnvironment, Layers};
-    use metadata::change::{Change, TopicCreated};
-    use metadata::image::BrokerRegistration;
-
-    fn fenced(id: i32) -> Change {
-        Change::BrokerRegistered(BrokerRegistration {
-            epoch: BrokerEpoch(id.into()),
-            fenced: true,
-            ..BrokerRegistration::example(id)
-        })
-    }
-
-    /// The replication factor for the setting `controller.quorum.<key>`, a number of voters and of registered brokers.
-    fn factor(key: &str, value: &str, voters: usize, registered: i32) -> i16 {
-        factor_of("broker,controller", key, value, voters, registered)
-    }
-
-    fn factor_of(roles: &str, key: &str, value: &str, voters: usize, registered: i32) -> i16 {
-        let config = config(&[(&format!("controller.quorum.{key}"), value), ("process.roles", roles)]);
-        offsets_factor(&config, voters, registered)
-    }
-
-    fn offsets_factor(config: &BrokerConfig, voters: usize, registered: i32) -> i16 {
-        let mut image = MetadataImage::default();
-        image.apply_all(&(1..=registered).map(fenced).collect::<Vec<_>>()).unwrap();
-        offsets_topic(config, expected_broker_count(config, &image, voters)).replication_factor
-    }
+    use metadata::change::Change;
 
     fn config(settings: &[(&str, &str)]) -> BrokerConfig {
         let fixed = settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect();
         BrokerConfig::new(Layers { fixed, ..Layers::default() }, HostEnvironment::default()).unwrap()
-    }
-
-    #[test]
-    fn the_first_broker_expects_as_many_as_the_default_replication_factor() {
-        let broker = [("process.roles", "broker"), ("controller.quorum.voters", "9@a:1")];
-        let first = |settings: &[_]| offsets_factor(&config(&[&broker, settings].concat()), 1, 1);
-        let default = |value| ("default.replication.factor", value);
-        assert_eq!(["1", "2", "3", "5"].map(|value| first(&[default(value)])), [1, 2, 3, 3]);
-        assert_eq!(first(&[default("3"), ("offsets.topic.replication.factor", "1")]), 1);
-        assert_eq!(offsets_factor(&config(&[default("3")]), 1, 1), 1, "a standalone node");
     }
 
     #[test]
@@ -325,16 +270,6 @@ mod tests {
     }
 
     #[test]
-    fn a_small_cluster_that_is_in_use_expects_no_further_brokers() {
-        let broker = [("process.roles", "broker"), ("controller.quorum.voters", "9@a:1")];
-        let config = config(&[&broker[..], &[("default.replication.factor", "3")]].concat());
-        let topic = Change::TopicCreated(TopicCreated { id: Uuid::from_u128(1), name: "orders".into() });
-        let mut image = MetadataImage::default();
-        image.apply_all(&[fenced(1), fenced(2), topic]).unwrap();
-        assert_eq!(expected_broker_count(&config, &image, 1), 2);
-    }
-
-    #[test]
     fn the_controller_supplies_only_the_defaults_that_the_broker_does_not_set() {
         let shape = |settings: &[_]| {
             let topic = topic_with_defaults(&config(settings), "t");
@@ -343,20 +278,5 @@ mod tests {
         assert_eq!(shape(&[]), (-1, -1));
         assert_eq!(shape(&[("num.partitions", "4")]), (4, -1));
         assert_eq!(shape(&[("num.partitions", "1"), ("default.replication.factor", "2")]), (1, 2));
-    }
-
-    #[test]
-    fn the_offsets_topic_counts_brokers_that_have_not_started() {
-        assert_eq!(factor("voters", "", 1, 1), 1);
-        assert_eq!(factor("voters", "", 1, 3), 3, "registered but fenced");
-        assert_eq!(factor("voters", "1@a:1,2@b:1,3@c:1", 1, 1), 3, "not registered");
-        assert_eq!(factor("bootstrap.servers", "a:1,b:1,c:1", 1, 1), 3);
-        assert_eq!(
-            factor("bootstrap.servers", "all:1", 3, 1),
-            3,
-            "the quorum has more voters than the setting"
-        );
-        let broker_only = factor_of("broker", "bootstrap.servers", "a:1,b:1,c:1", 3, 1);
-        assert_eq!(broker_only, 1, "controllers without the broker role hold no replicas");
     }
 }

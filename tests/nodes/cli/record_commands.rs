@@ -120,12 +120,14 @@ fn a_running_consumer_reads_added_partitions_from_their_start() {
 }
 
 #[test]
-fn a_group_warns_before_it_skips_a_partition_that_was_added_while_it_was_stopped() {
+fn a_group_reads_a_partition_that_was_added_while_it_was_stopped_and_warns_before_it_skips_an_older_one() {
     let broker = Broker::start(&[]);
     let user = User::of(&broker.address());
     shell(&user, "echo old | drave produce t; drave consume t --group g --from start --exit").ok();
     shell(&user, "drave topic set t --partitions 2; seq 2 | drave produce t --partition 1").ok();
-    let output = shell(&user, "drave consume t --group g --from end --exit 2>&1").ok();
+    assert_eq!(shell(&user, "drave consume t --group g --from end --exit").ok(), "1\n2\n");
+    user.drave("group seek later --topic t:0 --to end --create consumer --yes").ok();
+    let output = shell(&user, "drave consume t --group later --from end --exit 2>&1").ok();
     assert!(output.contains("no committed offset for t-1: starting at its end, offset 2"), "{output}");
 }
 

@@ -16,7 +16,10 @@ const NONE: [i64; 0] = [];
 fn ordered(cluster: &mut Cluster, lines: &str) -> (User, Uuid) {
     let user = User::of(&cluster.bootstrap());
     let topic = Wire::connect(&user.address).create_topic(TOPIC, 1);
-    user.drave("config set group workers drave.share.order=key").ok();
+    user.drave(
+        "config set group workers drave.share.order=key drave.share.backoff.ms=0 drave.share.breaker.ms=0",
+    )
+    .ok();
     user.run("drave", &["produce", TOPIC, "--separator", ":"], lines).ok();
     begin_at_start(&user.address);
     (user, topic)

@@ -3,6 +3,7 @@
 mod balancer;
 mod cluster;
 mod conflicts;
+mod default_replicas;
 mod leaderships;
 mod nearest;
 mod redirection;

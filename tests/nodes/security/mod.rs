@@ -5,5 +5,6 @@ mod kerberos;
 pub mod logins;
 mod renewal;
 mod revocation;
+mod revoked_logins;
 pub mod rights;
 pub mod tokens;

@@ -1,6 +1,7 @@
 //! Upgrades from earlier releases, and downgrades.
 
 mod aborted_records;
+mod defaults;
 mod feature_levels;
 mod lift;
 mod mirrors;

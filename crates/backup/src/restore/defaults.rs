@@ -4,11 +4,13 @@ use crate::abridged;
 use crate::contents::{ClusterBackup, OFFSETS_RETENTION};
 use common::mirror::TopicSettingRule;
 use config::{
-    BrokerConfig, CLEANUP_POLICY, GroupSetting, Layers, Overrides, Scope, TopicConfig, TopicPolicy,
-    TopicSetting, Value, is_tiered, keys,
+    BrokerConfig, CLEANUP_POLICY, GroupSetting, Layers, Overrides, Scope, ShareDefaults, TopicConfig,
+    TopicPolicy, TopicSetting, Value, is_tiered, keys,
 };
 use host::configs;
 use metadata::MetadataImage;
+use metadata::change::DRAVE_VERSION;
+use metadata::features::share_defaults;
 use metadata::image::{ConfigResource, ResourceKind};
 use std::collections::BTreeMap;
 
@@ -79,6 +81,12 @@ impl RestoreDefaults {
             }
             _ => None,
         }
+    }
+
+    /// The behaviour of the original's share groups without settings.
+    pub(crate) fn share_defaults(&self) -> ShareDefaults {
+        let level = self.original.fixed.get(DRAVE_VERSION).and_then(|level| level.parse().ok());
+        level.map_or(ShareDefaults::Kafka, share_defaults)
     }
 
     pub fn resolve(&self, own: &Overrides) -> TopicConfig {

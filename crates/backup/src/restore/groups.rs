@@ -104,6 +104,12 @@ impl Restore<'_> {
                 let own = configs.entry(ConfigResource::group(group)).or_default();
                 let limit = self.defaults.for_share_group(own);
                 own.extend(limit);
+                own.append(
+                    &mut self
+                        .defaults
+                        .share_defaults()
+                        .to_keep(own, self.metadata().image().share_defaults()),
+                );
             }
         }
         configs.retain(|_, values| !values.is_empty());

@@ -21,9 +21,9 @@ impl Restore<'_> {
             match resource.kind {
                 ResourceKind::Broker => {
                     values.extend(credentials.passwords.clone());
-                    // Every cluster stores this default, even if nobody has set it.
+                    // Clusters from before 0.9.0 store a minimum of 1, even if nobody has set it.
                     let image = self.metadata().image();
-                    let own = image.configs.min_insync(resource);
+                    let own = image.configs.min_insync(resource).or(Some(1));
                     values
                         .retain(|key, saved| key != config::MIN_INSYNC_REPLICAS || saved.parse().ok() > own);
                 }

@@ -3,6 +3,7 @@
 use crate::operations::features::{is_drave, table};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
+use crate::terminal::output::tell_lines;
 use crate::terminal::screen::confirm;
 use clap::{Args, Subcommand};
 use client::{ClusterFeature, Destination, LevelChange, WantedLevel};
@@ -10,6 +11,13 @@ use storage::kafka_releases::{self, INITIAL};
 
 /// This level decides how the controllers keep their voters, so that it has to be named.
 const KRAFT_VERSION: &str = "kraft.version";
+
+/// The level of `drave.version` that changes defaults.
+const SAFE_DEFAULTS_LEVEL: i16 = 11;
+const CHANGED_DEFAULTS: &str = "drave.version 11 changes these defaults:
+  New topics get up to three replicas, unless default.replication.factor is set.
+  New share groups read committed records from the start, with a backoff and a circuit breaker.
+Existing topics keep their replicas, and existing share groups get their present defaults as settings.";
 
 #[derive(Clone, Debug, Args)]
 pub struct FeatureArgs {
@@ -47,6 +55,9 @@ impl FeatureArgs {
                 }
                 // A node that does not support a level is named before the question.
                 cluster.change_features(&levels, LevelChange::Upgrade, true).await?;
+                if changes_defaults(&found, &levels) {
+                    tell_lines(CHANGED_DEFAULTS)?;
+                }
                 let names = levels.iter().map(|wanted| format!("{} to {}", wanted.name, wanted.level));
                 let names = names.collect::<Vec<_>>().join(", ");
                 confirm(&format!("Raise {names}? This may prevent a rollback to an earlier release."), yes)?;
@@ -54,6 +65,12 @@ impl FeatureArgs {
             }
         }
     }
+}
+
+fn changes_defaults(features: &[ClusterFeature], levels: &[WantedLevel]) -> bool {
+    let is_safe = |name: &str, level| name == "drave.version" && level >= SAFE_DEFAULTS_LEVEL;
+    !features.iter().any(|it| is_safe(&it.name, it.level))
+        && levels.iter().any(|it| is_safe(&it.name, it.level))
 }
 
 /// The levels that enable all features, for those that are below them. In Drave, the levels of Kafka's later releases

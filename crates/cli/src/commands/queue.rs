@@ -72,7 +72,7 @@ struct QueueOptions {
     /// Partition count. Defaults to the controller's num.partitions
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
-    /// Replication factor. Defaults to the controller's default.replication.factor
+    /// Replication factor. Defaults to default.replication.factor, or else to one per broker, up to 3
     #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
     replicas: Option<i16>,
     /// The age at which a job is dead-lettered instead of delivered, such as 1h. By default, jobs never expire

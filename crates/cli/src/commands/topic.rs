@@ -75,7 +75,7 @@ enum TopicAction {
         /// Partition count. Defaults to the controller's num.partitions
         #[arg(short, long, value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
-        /// Replication factor. Defaults to the controller's default.replication.factor
+        /// Replication factor. Defaults to default.replication.factor, or else to one per broker, up to 3
         #[arg(short, long, value_parser = clap::value_parser!(i16).range(1..))]
         replicas: Option<i16>,
         /// A topic-level setting; may be repeated

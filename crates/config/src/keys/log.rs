@@ -13,7 +13,7 @@ pub(super) const KEYS: &[Key] = &[
          acknowledged records.",
     ),
     long("log.cleaner.delete.retention.ms")
-        .default("86400000")
+        .default("604800000")
         .at_least(0)
         .cluster_wide()
         .doc("How long a compacted topic retains tombstones."),

@@ -51,8 +51,9 @@ pub(super) const KEYS: &[Key] = &[
          fewest partitions.",
     ),
     text("metadata.log.dir").doc("The directory for the metadata log. Defaults to the first log directory."),
-    int("min.insync.replicas").default("1").at_least(1).cluster_wide().doc(
+    int("min.insync.replicas").at_least(1).cluster_wide().doc(
         "A write with acks=all is refused if the partition has fewer in-sync replicas (ISR) than this. \
+             If not set, it is 2 for a partition with three or more replicas, and otherwise 1. \
              The first controller's value becomes the cluster's dynamic default, which overrides all \
              configuration files; drave status warns if a broker's file differs.",
     ),

@@ -29,13 +29,15 @@ rows! {
 
 rows! {
     GroupSetting::SHARE_KEYS, Group:
-    /// The maximum retry backoff when drave.share.backoff.ms is set.
+    /// The maximum retry backoff, and the longest pause of the circuit breaker. The default is a minute if the group
+    /// sets none of drave.share.backoff.ms, drave.share.breaker.ms and drave.share.retry.ms.
     SHARE_BACKOFF_MAX_MS: Duration = int("drave.share.backoff.max.ms").default("3600000").at_least(0);
     /// The retry backoff before a share group redelivers a released record. It doubles with each delivery attempt.
-    SHARE_BACKOFF_MS: Duration = int("drave.share.backoff.ms").default("0").at_least(0);
+    SHARE_BACKOFF_MS: Duration = int("drave.share.backoff.ms").default("1000").at_least(0);
     /// How long the circuit breaker pauses delivery from a partition in which nearly all records fail; 0 disables it.
-    /// The pause doubles until a record succeeds. With a backoff, only retries pause.
-    SHARE_BREAKER_MS: Duration = int("drave.share.breaker.ms").default("0").at_least(0);
+    /// The pause doubles until a record succeeds. With a backoff, only retries pause. The default is 0 with
+    /// drave.share.retry.ms.
+    SHARE_BREAKER_MS: Duration = int("drave.share.breaker.ms").default("1000").at_least(0);
     /// Conditions on the record key and headers. The share group receives matching records and skips all others.
     SHARE_FILTER: Option<Arc<ShareFilter>> = list("drave.share.filter").default("").share_filter();
     /// How long a record stays locked by the consumer that acquired it, regardless of the brokers' limits. A
@@ -93,7 +95,7 @@ rows! {
         .broker("group.share.assignment.interval.ms");
     /// Where a share group starts consuming a partition for which it has no stored offset.
     SHARE_AUTO_OFFSET_RESET: AutoOffsetReset =
-        text("share.auto.offset.reset").default("latest").offset_reset();
+        text("share.auto.offset.reset").default("earliest").offset_reset();
     /// How many times a record can be delivered.
     SHARE_DELIVERY_COUNT_LIMIT: i32 =
         int("share.delivery.count.limit").default("5").at_least(2).broker("group.share.delivery.count.limit");
@@ -104,7 +106,7 @@ rows! {
         .broker("group.share.heartbeat.interval.ms");
     /// Whether a share group also receives records from open and aborted transactions (read_uncommitted).
     SHARE_ISOLATION_LEVEL: Option<String> = text("share.isolation.level")
-        .default("read_uncommitted")
+        .default("read_committed")
         .one_of(&["read_committed", "read_uncommitted"]);
     /// The maximum number of in-flight records per partition for a share group.
     SHARE_PARTITION_MAX_RECORD_LOCKS: i32 = int("share.partition.max.record.locks")

@@ -14,6 +14,20 @@ const ASSIGNORS: &[&str] = &[
     "org.apache.kafka.coordinator.group.assignor.RangeAssignor",
 ];
 
+/// `offsets.retention.minutes`
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OffsetRetention {
+    pub time: Duration,
+    /// Offsets then expire even if their topic retains its records for longer.
+    pub explicit: bool,
+}
+
+impl SettingType for OffsetRetention {
+    fn read(read: &ConfigReader<'_>, name: &'static str) -> Result<OffsetRetention, InvalidSetting> {
+        Ok(OffsetRetention { time: Duration::read(read, name)?, explicit: read.is_set(name) })
+    }
+}
+
 settings! {
     /// Committed offsets.
     pub struct OffsetSettings {
@@ -30,8 +44,9 @@ settings! {
         /// How long an offset commit waits for replication before it times out.
         commit_timeout: Duration = int("offsets.commit.timeout.ms").default("5000").at_least(1),
         /// How long committed offsets are retained after their commit or after the group became empty, whichever is
-        /// later. In a group with members, only offsets of unsubscribed topics expire.
-        retention: Duration = int("offsets.retention.minutes").default("10080").at_least(1),
+        /// later. In a group with members, only offsets of unsubscribed topics expire. If not set, an offset lasts for
+        /// its topic's retention, and at least for this default.
+        retention: OffsetRetention = int("offsets.retention.minutes").default("10080").at_least(1),
         /// How often the group coordinator checks for expired offsets.
         retention_check_interval: Duration = long("offsets.retention.check.interval.ms").default("600000").at_least(1),
     }

@@ -40,6 +40,7 @@ pub use monitoring::{ConsoleAccess, MonitoringSettings, TelemetrySettings, Tempo
 pub use replication::{ReplicationSettings, ThrottledRates};
 pub use rows::{MirrorRule, TypedKey};
 pub use schema_registry::SchemaRegistrySettings;
+pub(crate) use share::retries_for_a_time;
 pub use share::{
     DEAD_LETTER_TOPIC, DeadLetterTopicSettings, GroupDeadLetters, ORDER_BY_KEY, RetryPolicy, SHARE_LOCK,
     SHARE_ORDER, SHARE_RETRY, ShareGroupDefaults, ShareGroupSettings, ShareStateSettings, has_share_settings,

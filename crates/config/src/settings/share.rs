@@ -6,7 +6,9 @@ use crate::check::InvalidSetting;
 use crate::key::{Key, Scope, flag, int, short, text};
 use crate::read::ConfigReader;
 use crate::redrive_policy::{MAX_RECEIVES, max_receives};
-use crate::{AutoOffsetReset, Overrides, ReplicationFactor, ShareFilter, TopicPriorities, keys};
+use crate::{
+    AutoOffsetReset, Overrides, ReplicationFactor, ShareDefaults, ShareFilter, TopicPriorities, keys,
+};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -257,7 +259,13 @@ impl ShareGroupDefaults {
     }
 
     /// The settings of a group with its own values `group`. Values that were set under other limits are adapted.
-    pub fn of(&self, group: Option<&Overrides>) -> ShareGroupSettings {
+    pub fn of(&self, group: Option<&Overrides>, defaults: ShareDefaults) -> ShareGroupSettings {
+        let mut values = group.cloned().unwrap_or_default();
+        values.append(&mut defaults.missing_in(&values));
+        self.of_values(Some(&values))
+    }
+
+    fn of_values(&self, group: Option<&Overrides>) -> ShareGroupSettings {
         let number = |key, default, least, most| group_number(group, key, default, least..=most);
         let time = |key, default, least, most| group_time(group, key, default, least..=most);
         let delivery_count_limit = number(
@@ -350,6 +358,11 @@ fn applies(group: Option<&Overrides>, (name, preceding): (&str, &str)) -> bool {
     has(name) && !is_overridden
 }
 
+/// Whether `drave.share.retry.ms` decides on the attempts of a group with its own values `own`.
+pub(crate) fn retries_for_a_time(own: &Overrides) -> bool {
+    applies(Some(own), SHARE_RETRY)
+}
+
 /// Whether a group's own values show it to be a share group. `drave.queue.groups` does not state the type of a group.
 pub fn has_share_settings(own: &Overrides) -> bool {
     let is_of_share_groups = |key: &&Key| GroupSetting::SHARE_KEYS.iter().any(|it| it.name == key.name);
@@ -390,8 +403,12 @@ mod tests {
 
     #[test]
     fn only_the_lock_of_drave_exceeds_the_limit_of_the_brokers() {
-        let lock =
-            |settings| BrokerConfig::default().share_groups.of(Some(&own(settings))).record_lock_duration;
+        let lock = |settings| {
+            BrokerConfig::default()
+                .share_groups
+                .of(Some(&own(settings)), ShareDefaults::Safe)
+                .record_lock_duration
+        };
         assert_eq!(lock("share.record.lock.duration.ms=1800000").as_secs(), 60);
         assert_eq!(lock("drave.share.lock.duration.ms=1800000").as_secs(), 1_800);
         assert_eq!(

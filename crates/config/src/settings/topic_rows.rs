@@ -1,6 +1,7 @@
 //! The settings that each topic can set for itself. `rows` explains a row.
 
 use super::rows::{rows, topic_settings};
+use crate::MinInsync;
 use crate::key::{Key, double, flag, int, list, long, text};
 use crate::topic::{CleanupPolicy, CompressionType, MessageTimestampType, ThrottledReplicas};
 
@@ -18,7 +19,7 @@ topic_settings! {
             .broker("log.cleanup.policy"), Essential;
         /// How long a compacted topic retains tombstones.
         delete_retention_ms as DELETE_RETENTION_MS: i64 = long("delete.retention.ms")
-            .default("86400000")
+            .default("604800000")
             .at_least(0)
             .broker("log.cleaner.delete.retention.ms"), Essential;
         /// Whether the broker rejects records whose key lacks the id of a schema in the subject TOPIC-key.
@@ -33,7 +34,8 @@ topic_settings! {
         /// Acknowledges data loss up to this time (Unix epoch milliseconds), so that drave status stops reporting it.
         data_loss_acknowledged_at as DATA_LOSS_ACKNOWLEDGED_AT: i64 =
             long("drave.data.loss.acknowledged.at").default("0").at_least(0), Local;
-        /// Whether the broker rejects DeleteTopics, DeleteRecords and a new schedule target for this topic.
+        /// Whether the broker rejects DeleteTopics, DeleteRecords and a new schedule target for this topic, and the
+        /// schema registry keeps its schemas.
         is_protected as DELETION_PROTECTION: bool = flag("drave.deletion.protection").default("false"), Local;
         /// Whether a FIFO queue identifies an SQS message without a MessageDeduplicationId by the SHA-256 of its body.
         fifo_hashes_bodies as FIFO_CONTENT_DEDUPLICATION_ENABLE: bool =
@@ -132,9 +134,10 @@ topic_settings! {
             .default("CreateTime")
             .one_of(&["CreateTime", "LogAppendTime"])
             .broker("log.message.timestamp.type"), Essential;
-        /// A write with acks=all is refused if the partition has fewer in-sync replicas (ISR) than this.
-        min_insync_replicas as MIN_INSYNC_REPLICAS: i32 =
-            int("min.insync.replicas").default("1").at_least(1).broker("min.insync.replicas"), Local;
+        /// A write with acks=all is refused if the partition has fewer in-sync replicas (ISR) than this. If neither
+        /// the topic nor the cluster sets it, it is 2 for a partition with three or more replicas, and otherwise 1.
+        min_insync_replicas as MIN_INSYNC_REPLICAS: MinInsync =
+            int("min.insync.replicas").at_least(1).broker("min.insync.replicas"), Local;
         /// The partition size above which the oldest segments are deleted; -1 means no limit.
         retention_bytes as RETENTION_BYTES: i64 =
             long("retention.bytes").default("-1").broker("log.retention.bytes"), Essential;

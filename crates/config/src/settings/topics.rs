@@ -1,6 +1,7 @@
 //! Settings for the topics of this broker.
 
 use super::settings;
+use crate::ReplicationFactor;
 use crate::key::{Key, flag, int, long};
 use std::time::Duration;
 
@@ -9,8 +10,8 @@ settings! {
     pub struct TopicManagement {
         /// The default partition count for new topics.
         partitions: i32 = int("num.partitions").default("1").at_least(1),
-        /// The default replication factor for new topics.
-        replication_factor: i32 = int("default.replication.factor").default("1"),
+        /// The default replication factor for new topics. The default is capped at the expected number of brokers.
+        replication_factor: ReplicationFactor = int("default.replication.factor").default("3"),
         /// Whether a metadata request automatically creates topics that do not exist.
         auto_create: bool = flag("auto.create.topics.enable").default("true"),
         /// Whether topics can be deleted.

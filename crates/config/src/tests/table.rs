@@ -32,6 +32,13 @@ const OWN_DEFAULTS: &[(&str, &str)] = &[
     ("broker.session.timeout.ms", "350"),
     // A follower that reaches the controller but not the leader must not delay writes much longer.
     ("replica.lag.time.max.ms", "1500"),
+    // Nothing is lost or skipped by default. The minimum ISR depends on the replicas.
+    ("default.replication.factor", "3"),
+    ("min.insync.replicas", "null"),
+    ("log.cleaner.delete.retention.ms", "604800000"),
+    ("delete.retention.ms", "604800000"),
+    ("share.auto.offset.reset", "earliest"),
+    ("share.isolation.level", "read_committed"),
     // Names of Java classes.
     ("metric.reporters", ""),
     ("group.share.persister.class.name", "null"),
@@ -125,7 +132,7 @@ fn rule_name(key: &Key) -> Option<String> {
 
 /// The key as a row of Kafka's list. Columns that differ on purpose are copied from `kafka`.
 fn row(scope: &str, key: &Key, kafka: &[&str]) -> String {
-    let is_own = scope == "broker" && OWN_DEFAULTS.iter().any(|(name, _)| *name == key.name);
+    let is_own = OWN_DEFAULTS.iter().any(|(name, _)| *name == key.name);
     let default = if is_own { kafka[3] } else { key.default.unwrap_or("null") };
     let is_unconstrained =
         ["", "null", "non-empty list", "non-empty string", "non-null string"].contains(&kafka[4]);
@@ -146,7 +153,8 @@ fn row(scope: &str, key: &Key, kafka: &[&str]) -> String {
 #[test]
 fn differences_from_kafka_are_intended() {
     for (name, default) in OWN_DEFAULTS {
-        assert_eq!(keys::find(Scope::Broker, name).unwrap().default.unwrap_or("null"), *default, "{name}");
+        let key = SCOPES.iter().find_map(|(_, scope)| keys::find(*scope, name)).unwrap();
+        assert_eq!(key.default.unwrap_or("null"), *default, "{name}");
     }
     for name in READ_ONLY_HERE {
         assert_eq!(keys::find(Scope::Broker, name).unwrap().mode, UpdateMode::ReadOnly, "{name}");

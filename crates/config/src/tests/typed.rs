@@ -179,7 +179,7 @@ fn a_brokers_own_throttle_replaces_the_default() {
 fn a_share_group_has_its_own_settings_within_the_limits_of_the_broker() {
     let defaults =
         broker(&[("group.share.max.delivery.count.limit", "6"), ("group.share.delivery.count.limit", "4")]);
-    let group = defaults.share_groups.of(None);
+    let group = defaults.share_groups.of(None, crate::ShareDefaults::Kafka);
     assert_eq!((group.delivery_count_limit, group.record_lock_limit), (4, 2_000));
     assert_eq!(group.record_lock_duration.as_secs(), 30);
     assert_eq!(group.auto_offset_reset, AutoOffsetReset::Latest);
@@ -200,7 +200,7 @@ fn a_share_group_has_its_own_settings_within_the_limits_of_the_broker() {
         ("drave.share.breaker.ms", "100"),
         ("drave.share.priority", "urgent: 2, normal:1"),
     ]);
-    let group = defaults.share_groups.of(Some(&own));
+    let group = defaults.share_groups.of(Some(&own), crate::ShareDefaults::Kafka);
     assert_eq!((group.delivery_count_limit, group.record_lock_limit), (6, 300));
     assert_eq!(group.record_lock_duration.as_secs(), 20);
     assert_eq!(group.auto_offset_reset, AutoOffsetReset::Earliest);
@@ -227,7 +227,10 @@ fn a_share_group_names_the_topic_for_its_dead_letters() {
     for (settings, expected) in cases {
         let own = overrides(settings);
         assert_eq!(GroupDeadLetters::of(Some(&own)), *expected);
-        assert_eq!(defaults.share_groups.of(Some(&own)).has_dead_letter_topic, expected.is_some());
+        assert_eq!(
+            defaults.share_groups.of(Some(&own), crate::ShareDefaults::Kafka).has_dead_letter_topic,
+            expected.is_some()
+        );
     }
     let changed = overrides(&[
         ("errors.deadletterqueue.topic.name.prefix", ""),

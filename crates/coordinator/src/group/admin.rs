@@ -54,7 +54,12 @@ impl GroupMachine {
         self.groups.iter().map(move |(name, entry)| self.usage(name, &entry.group, &image))
     }
 
-    fn usage<'a>(&self, name: &'a str, group: &'a AnyGroup, image: &MetadataImage) -> GroupUsage<'a> {
+    pub(super) fn usage<'a>(
+        &self,
+        name: &'a str,
+        group: &'a AnyGroup,
+        image: &MetadataImage,
+    ) -> GroupUsage<'a> {
         let committed = self.offsets.with_span(name);
         let commits = committed.map(|(_, span)| *span).unwrap_or_default();
         let (mut topics, mut offsets) = (0, 0);

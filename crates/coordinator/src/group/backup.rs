@@ -34,7 +34,7 @@ pub(super) fn saved_in<'a>(
 }
 
 impl GroupMachine {
-    /// The committed offsets, by group.
+    /// The committed offsets, and the starts of added partitions, by group.
     pub fn saved_offsets(&self) -> Vec<(String, Vec<SavedOffset>)> {
         let image = (self.metadata)();
         let of_group = |(group, topics): (&String, &CommittedTopics)| {
@@ -43,6 +43,13 @@ impl GroupMachine {
                 offset: commit.offset,
                 metadata: commit.metadata.clone(),
             }));
+            for topic in topics.keys().filter_map(|name| image.topics.by_name(name)) {
+                let is_unread = |partition: &i32| self.offsets.get(group, &topic.name, *partition).is_none();
+                for partition in self.starts(group).added_partitions(topic).filter(is_unread) {
+                    let at = TopicPartition { topic: topic.id, partition };
+                    saved.push(SavedOffset { at, offset: 0, metadata: String::new() });
+                }
+            }
             saved.shrink_to_fit();
             (group.clone(), saved)
         };

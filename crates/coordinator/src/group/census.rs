@@ -29,6 +29,10 @@ const ALERT_TIME: Duration = Duration::from_hours(1);
 const SETTLED: Duration = Duration::from_mins(10);
 /// Commits over this time show a service or a nightly job with a fixed group id.
 const LONG_STANDING: Duration = Duration::from_hours(12);
+/// Half of the groups that have metrics by default.
+const MANY_GROUPS: usize = 1_000;
+/// About 20 MiB.
+const MANY_OFFSETS: usize = 100_000;
 const DAY: Duration = Duration::from_hours(24);
 
 /// The size of a group, and the time of its last use.
@@ -43,7 +47,7 @@ pub(super) struct GroupUsage<'a> {
     pub used_at: Wall,
     /// It is a share group, or a queue retains records for it.
     pub is_queue_group: bool,
-    /// It has offsets that would expire by `offsets.retention.minutes`, and no queue, mirror or transaction needs them.
+    /// It has offsets without an expiry of their own, and no queue, mirror or transaction needs them.
     pub is_prunable: bool,
 }
 
@@ -113,7 +117,7 @@ pub(super) struct GroupCensus {
 }
 
 impl GroupUsage<'_> {
-    fn is_long_standing(&self) -> bool {
+    pub fn is_long_standing(&self) -> bool {
         self.commits.last.since(self.commits.first) >= LONG_STANDING
     }
 
@@ -151,6 +155,10 @@ impl ChosenGroup {
 }
 
 impl GroupTally {
+    pub fn is_many(self) -> bool {
+        self.groups >= MANY_GROUPS || self.offsets >= MANY_OFFSETS
+    }
+
     fn add(&mut self, offsets: usize) {
         (self.groups, self.offsets) = (self.groups + 1, self.offsets + offsets);
     }

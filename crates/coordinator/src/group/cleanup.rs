@@ -8,9 +8,13 @@ use super::offsets::displaced_name;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};
 use crate::machine::StepOutput;
 use common::types::{Mono, Now, Uuid, Wall};
-use metadata::image::TopicsImage;
+use config::{Layers, TopicConfig, TopicPolicy};
+use metadata::MetadataImage;
+use metadata::image::{ConfigResource, TopicsImage};
+use std::cell::LazyCell;
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Limit of tombstones in one append.
@@ -23,6 +27,8 @@ pub(crate) struct Cleanup {
     next_check: Option<Mono>,
     loaded_at: Option<Mono>,
     pub expiry_lag: Duration,
+    /// Whether the last census of this broker has found many abandoned groups. All shards share it.
+    pub is_crowded: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
@@ -136,21 +142,31 @@ impl GroupMachine {
                 let states = self.share_states_without(group, topics.iter().map(|(_, id)| *id));
                 tombstones.chain(states).take(TOMBSTONES_PER_APPEND).collect()
             }
-            CleanupTask::Expire { group } => self.expired(group, wall),
+            CleanupTask::Expire { group } => {
+                let image = (self.metadata)();
+                let expired = self.expired(group, wall, &image);
+                if expired.is_empty() { self.starts(group).missing(&image) } else { expired }
+            }
         }
     }
 
-    fn expired(&self, group: &str, wall: Wall) -> Vec<GroupEvent> {
+    fn expired(&self, group: &str, wall: Wall, image: &MetadataImage) -> Vec<GroupEvent> {
         let Some(found) = self.group(group) else { return Vec::new() };
         let topics = self.offsets.of(group);
         if topics.is_none() {
             let is_unused = found.is_abandoned() && !self.offsets.in_transaction(group);
             return if is_unused { found.tombstones(group) } else { Vec::new() };
         }
+        let is_brief = self.config.offsets.retention.explicit || self.is_one_of_too_many(group, found, image);
         let unsubscribed = topics.into_iter().flatten().filter(|(topic, _)| !found.is_subscribed_to(topic));
         let expired = unsubscribed.flat_map(|(topic, partitions)| {
-            let expired =
-                partitions.iter().filter(|(_, offset)| self.is_expired(found, &offset.commit, wall));
+            let extended =
+                LazyCell::new(
+                    move || if is_brief { Duration::ZERO } else { self.retention_of(topic, image) },
+                );
+            let expired = partitions
+                .iter()
+                .filter(move |(_, offset)| self.is_expired(found, &offset.commit, wall, || *extended));
             expired.map(move |(&partition, _)| (topic, partition))
         });
         let expired = expired.filter(|(topic, partition)| !self.offsets.is_pending(group, topic, *partition));
@@ -161,12 +177,41 @@ impl GroupMachine {
         expired.take(TOMBSTONES_PER_APPEND).map(tombstone).collect()
     }
 
-    /// The client may have set an expiry itself.
-    fn is_expired(&self, group: &AnyGroup, commit: &OffsetCommit, wall: Wall) -> bool {
+    /// The client may have set an expiry itself. `extended` is asked only after `offsets.retention.minutes`.
+    fn is_expired(
+        &self,
+        group: &AnyGroup,
+        commit: &OffsetCommit,
+        wall: Wall,
+        extended: impl Fn() -> Duration,
+    ) -> bool {
         match (group.retained_from(commit.committed_at), commit.expires_at) {
             (None, _) => false,
             (Some(_), Some(expires_at)) => wall >= expires_at,
-            (Some(from), None) => wall.since(from) >= self.config.offsets.retention,
+            (Some(from), None) => {
+                let age = wall.since(from);
+                age >= self.config.offsets.retention.time && age >= extended()
+            }
         }
+    }
+
+    /// Whether `drave group prune` would select the group, while such groups take much memory.
+    fn is_one_of_too_many(&self, name: &str, group: &AnyGroup, image: &MetadataImage) -> bool {
+        if !self.cleanup.is_crowded.load(Ordering::Relaxed) {
+            return false;
+        }
+        let usage = self.usage(name, group, image);
+        usage.is_prunable && !usage.is_long_standing()
+    }
+
+    /// The time for which a topic retains its records. Zero if it does not exist.
+    fn retention_of(&self, topic: &str, image: &MetadataImage) -> Duration {
+        if image.topics.by_name(topic).is_none() {
+            return Duration::ZERO;
+        }
+        let values = |resource| image.configs.of(&resource).map(|set| (**set).clone()).unwrap_or_default();
+        let broker = Layers { default: values(ConfigResource::all_brokers()), ..self.config.broker.clone() };
+        let topic = TopicConfig::inherit(&broker, &values(ConfigResource::topic(topic)));
+        TopicPolicy::of(&topic).retention.ms.map_or(Duration::MAX, Duration::from_millis)
     }
 }

@@ -242,6 +242,8 @@ pub struct FetchedOffset {
     pub metadata: String,
     /// The id of the topic at the time of the commit, nil if unknown. A new topic may have the same name since.
     pub topic_id: Uuid,
+    /// The offset is no commit, but stands for the start of a partition that was added while the group read its topic.
+    pub is_start: bool,
     pub error: Option<ErrorCode>,
 }
 

@@ -4,12 +4,14 @@ use super::any::{AnyGroup, MemberEpochs};
 use super::classic::ClassicGroupState;
 use super::command::*;
 use super::machine::{GroupMachine, GroupOutput};
-use super::offsets::{CommittedTopics, SequencedCommit, displaced_name, topic_of};
+use super::offsets::{CommittedTopics, displaced_name, topic_of};
+use super::reading_start::ReadingStart;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey, STRING_MAX_BYTES};
 use crate::machine::{BatchKind, StepOutput, Ticket};
 use common::types::{ErrorCode, LeaderEpoch, Now, TopicPartition, Uuid};
 use metadata::image::TopicsImage;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 /// The most producers whose connections are known. Beyond that, all are forgotten.
@@ -40,11 +42,7 @@ impl GroupMachine {
         if let Err(error) = checked.and_then(|()| self.check_commit(&commit, transaction.is_some())) {
             return StepOutput::reply(ticket, Err(error));
         }
-        let renews_session =
-            |state| matches!(state, ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance);
-        if self.classic(&commit.group).is_some_and(|classic| renews_session(classic.state)) {
-            self.renew_session(&commit.group, &commit.member, now);
-        }
+        self.renew_committer(&commit, now);
         let event = |key, value| match transaction {
             None => GroupEvent::Offset { key, value: Some(value) },
             Some(TransactionalCommit { producer, .. }) => {
@@ -58,7 +56,9 @@ impl GroupMachine {
         let mut outcomes = Vec::with_capacity(topics.len());
         for CommitTopic { name, id, partitions } in topics {
             let mut outcome = TopicResult { name: name.clone(), partitions: Vec::new() };
-            let is_mirrored = image.topics.by_id(id).is_some_and(|topic| topic.mirror.is_some());
+            let topic = image.topics.by_id(id);
+            let is_mirrored = topic.is_some_and(|topic| topic.mirror.is_some());
+            let start = topic.and_then(|topic| self.starts(&group).for_commit(topic, now.wall));
             for offset in partitions {
                 let at = TopicPartition { topic: id, partition: offset.partition };
                 let stale =
@@ -83,10 +83,8 @@ impl GroupMachine {
                     let observed_epoch =
                         needs_epoch.then(|| Some(image.topics.partition(at)?.leader_epoch)).flatten();
                     let last_copy = is_mirrored.then(|| self.last_copy(&group, at)).flatten();
-                    events.push(event(
-                        key,
-                        OffsetCommit { observed_epoch, last_copy, ..committed(offset, id, retention, now) },
-                    ));
+                    let commit = committed(offset, id, retention, start, now);
+                    events.push(event(key, OffsetCommit { observed_epoch, last_copy, ..commit }));
                 }
             }
             outcomes.push(outcome);
@@ -95,6 +93,14 @@ impl GroupMachine {
             BatchKind::Transactional(transaction.producer, transaction.guard)
         });
         StepOutput { events, batch, ..StepOutput::reply(ticket, Ok(outcomes)) }
+    }
+
+    fn renew_committer(&mut self, commit: &CommitOffsets, now: Now) {
+        let renews_session =
+            |state| matches!(state, ClassicGroupState::Stable | ClassicGroupState::PreparingRebalance);
+        if self.classic(&commit.group).is_some_and(|classic| renews_session(classic.state)) {
+            self.renew_session(&commit.group, &commit.member, now);
+        }
     }
 
     /// The offset of a deleted topic that a commit for the topic `id` replaces, under a name of its own. It is needed
@@ -143,7 +149,7 @@ impl GroupMachine {
         (!fits).then_some(ErrorCode::OffsetMetadataTooLarge)
     }
 
-    /// Partitions without a committed offset get -1.
+    /// Partitions without a committed offset get -1, or 0 if they were added while the group read their topic.
     pub fn fetch(&self, fetch: FetchOffsets) -> Result<Vec<FetchedTopic>, ErrorCode> {
         let FetchOffsets { group, member, topics, require_stable } = fetch;
         let epochs = self.group(&group).and_then(AnyGroup::epochs);
@@ -152,18 +158,25 @@ impl GroupMachine {
         }
         let committed = self.offsets.of(&group);
         let pending = self.offsets.pending_of(&group).filter(|_| require_stable);
-        let topics = topics.unwrap_or_else(|| committed.map(partitions_by_topic).unwrap_or_default());
+        let image = (self.metadata)();
+        let added = |name: &str| {
+            image.topics.by_name(name).map_or(0..0, |it| self.starts(&group).added_partitions(it))
+        };
+        let topics = topics
+            .unwrap_or_else(|| committed.map(|all| partitions_by_topic(all, added)).unwrap_or_default());
         let fetched = topics.into_iter().map(|(name, partitions)| {
             let committed = committed.and_then(|topics| topics.get(&name));
             let pending = pending.and_then(|topics| topics.get(&name));
+            let added = added(&name);
             let partitions = partitions.into_iter().map(|partition| {
                 if pending.is_some_and(|partitions| partitions.contains_key(&partition)) {
                     without_offset(partition, Some(ErrorCode::UnstableOffsetCommit))
+                } else if let Some(found) = committed.and_then(|partitions| partitions.get(&partition)) {
+                    fetched(partition, &found.commit)
+                } else if added.contains(&partition) {
+                    FetchedOffset { offset: 0, is_start: true, ..without_offset(partition, None) }
                 } else {
-                    fetched(
-                        partition,
-                        committed.and_then(|partitions| partitions.get(&partition)).map(Box::as_ref),
-                    )
+                    without_offset(partition, None)
                 }
             });
             FetchedTopic { partitions: partitions.collect(), name }
@@ -179,14 +192,18 @@ impl GroupMachine {
         if let Err(error) = self.check_delete_offsets(&delete.group) {
             return StepOutput::reply(ticket, Err(error));
         }
-        let found = self.group(&delete.group);
         let image = (self.metadata)();
         let mut events = Vec::new();
         let mut outcomes = Vec::with_capacity(delete.topics.len());
         for (name, partitions) in delete.topics {
-            let subscribed = found.is_some_and(|found| found.is_subscribed_to(&name));
+            let subscribed = self.group(&delete.group).is_some_and(|found| found.is_subscribed_to(&name));
             let error = subscribed.then_some(ErrorCode::GroupSubscribedToTopic);
             if !subscribed {
+                if let Some((entry, topic)) =
+                    self.groups.get_mut(&delete.group).zip(image.topics.by_name(&name))
+                {
+                    entry.partitions_before_growth.remove(&topic.id);
+                }
                 let displaced = image.topics.by_name(&name).map(|topic| displaced_name(&name, topic.id));
                 for name in [&name].into_iter().chain(&displaced) {
                     let tombstone = |partition: &i32| self.tombstone(&delete.group, name, *partition);
@@ -217,8 +234,7 @@ impl GroupMachine {
     }
 }
 
-fn fetched(partition: i32, found: Option<&SequencedCommit>) -> FetchedOffset {
-    let Some(SequencedCommit { commit, .. }) = found else { return without_offset(partition, None) };
+fn fetched(partition: i32, commit: &OffsetCommit) -> FetchedOffset {
     FetchedOffset {
         partition,
         offset: commit.offset,
@@ -226,6 +242,7 @@ fn fetched(partition: i32, found: Option<&SequencedCommit>) -> FetchedOffset {
         log_epoch: commit.leader_epoch.known().or(commit.observed_epoch),
         metadata: commit.metadata.clone(),
         topic_id: commit.topic_id,
+        is_start: false,
         error: None,
     }
 }
@@ -234,10 +251,25 @@ fn without_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
     let leader_epoch = LeaderEpoch::NONE;
     let metadata = String::new();
     let topic_id = Uuid::nil();
-    FetchedOffset { partition, offset: -1, leader_epoch, log_epoch: None, metadata, topic_id, error }
+    FetchedOffset {
+        partition,
+        offset: -1,
+        leader_epoch,
+        log_epoch: None,
+        metadata,
+        topic_id,
+        is_start: false,
+        error,
+    }
 }
 
-fn committed(offset: CommitPartition, topic_id: Uuid, retention: Option<Duration>, now: Now) -> OffsetCommit {
+fn committed(
+    offset: CommitPartition,
+    topic_id: Uuid,
+    retention: Option<Duration>,
+    start: Option<ReadingStart>,
+    now: Now,
+) -> OffsetCommit {
     OffsetCommit {
         offset: offset.offset,
         leader_epoch: offset.leader_epoch,
@@ -247,14 +279,18 @@ fn committed(offset: CommitPartition, topic_id: Uuid, retention: Option<Duration
         expires_at: retention.map(|retention| now.wall.plus(retention)),
         topic_id,
         last_copy: None,
+        start: start.filter(|_| retention.is_none()),
     }
 }
 
-/// All partitions with a committed offset, in the form of a fetch request.
-fn partitions_by_topic(topics: &CommittedTopics) -> Vec<(String, Vec<i32>)> {
+/// All partitions with a committed offset, and the `added` ones of their topics, in the form of a fetch request.
+fn partitions_by_topic(
+    topics: &CommittedTopics,
+    added: impl Fn(&str) -> Range<i32>,
+) -> Vec<(String, Vec<i32>)> {
     let mut found = BTreeMap::<&str, BTreeSet<i32>>::new();
     for (name, partitions) in topics {
-        found.entry(topic_of(name)).or_default().extend(partitions.keys());
+        found.entry(topic_of(name)).or_default().extend(partitions.keys().copied().chain(added(name)));
     }
     found.into_iter().map(|(name, partitions)| (name.to_owned(), Vec::from_iter(partitions))).collect()
 }

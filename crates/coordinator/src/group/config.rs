@@ -2,8 +2,8 @@
 
 use super::consumer::Assignor;
 use config::{
-    BrokerConfig, ClassicGroupSettings, ConsumerGroupSettings, OffsetSettings, ShareGroupDefaults,
-    StreamsGroupDefaults,
+    BrokerConfig, ClassicGroupSettings, ConsumerGroupSettings, Layers, OffsetSettings, Overrides,
+    ShareGroupDefaults, StreamsGroupDefaults,
 };
 
 #[derive(Clone, Debug)]
@@ -15,6 +15,8 @@ pub struct GroupConfig {
     pub share: ShareGroupDefaults,
     pub streams: StreamsGroupDefaults,
     pub offsets: OffsetSettings,
+    /// The static settings of the broker, from which topics inherit their retention.
+    pub broker: Layers,
     /// Limit for the memory of all members of a shard: their ids, subscriptions and classic assignments.
     pub member_memory_max_bytes: usize,
 }
@@ -30,6 +32,7 @@ impl From<&BrokerConfig> for GroupConfig {
             share: config.share_groups.clone(),
             streams: config.streams_groups.clone(),
             offsets: config.offsets.clone(),
+            broker: config.layers_with(&Overrides::new(), &Overrides::new()),
             member_memory_max_bytes: config.group_coordinator.member_memory_bytes,
         }
     }

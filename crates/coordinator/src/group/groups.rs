@@ -16,10 +16,11 @@ use common::problems::Problem;
 use common::seam::Clock;
 use common::types::{ErrorCode, LeaderEpoch, Mono, Now, Uuid};
 use metadata::MetadataImage;
+use metadata::image::TopicImage;
 use replication::partition::replica::TransactionMarker;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::time::Duration;
 
 /// All groups whose partition of `__consumer_offsets` this broker leads.
@@ -30,6 +31,8 @@ pub struct GroupCoordinator {
     shards: CoordinatorRuntime<GroupMachine>,
     partitions: AtomicI32,
     refusals: Arc<MemoryRefusals>,
+    /// See [`Cleanup::is_crowded`](super::cleanup::Cleanup::is_crowded).
+    is_crowded: Arc<AtomicBool>,
     clock: Clock,
 }
 
@@ -45,14 +48,15 @@ impl GroupCoordinator {
         let config = Arc::new(config);
         let metadata: MetadataSource = Arc::new(metadata);
         let refusals = Arc::<MemoryRefusals>::default();
-        let shared = refusals.clone();
+        let is_crowded = Arc::<AtomicBool>::default();
+        let shared = (refusals.clone(), is_crowded.clone());
         let machine = move || {
             let mut machine = GroupMachine::new(config.clone(), metadata.clone());
-            machine.refusals = shared.clone();
+            (machine.refusals, machine.cleanup.is_crowded) = shared.clone();
             machine
         };
         let shards = CoordinatorRuntime::new(machine, clock, commit_timeout);
-        GroupCoordinator { shards, partitions, refusals, clock }
+        GroupCoordinator { shards, partitions, refusals, is_crowded, clock }
     }
 
     /// Whether the memory limit has refused a member of the group since this time.
@@ -203,7 +207,9 @@ impl GroupCoordinator {
             machine.usages().for_each(|usage| census.add(&usage, now.wall));
         };
         self.shards.query_all(visit).await?;
-        Ok(census.finish())
+        let (counts, chosen) = census.finish();
+        self.is_crowded.store(counts.unused.is_many(), Ordering::Relaxed);
+        Ok((counts, chosen))
     }
 
     /// Some groups of this broker with their committed offsets. Fails like [`GroupCoordinator::census`].
@@ -253,6 +259,11 @@ impl GroupCoordinator {
     /// Schedules the deletion of the offsets of deleted topics.
     pub fn topics_deleted(&self, deleted: TopicsDeleted) {
         self.shards.notify_all(move |machine, _| machine.topics_deleted(deleted));
+    }
+
+    /// `grown` has each topic with its previous partition count.
+    pub fn topics_grown(&self, grown: Vec<(Arc<TopicImage>, i32)>) {
+        self.shards.notify_all(move |machine, _| machine.topics_grown(&grown));
     }
 
     /// The committed offsets in one partition of `__consumer_offsets`, by group.

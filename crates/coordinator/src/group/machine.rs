@@ -9,6 +9,7 @@ use super::consumer::ConsumerProtocolGroup;
 use super::history::RebalanceHistory;
 use super::memory::MemoryRefusals;
 use super::offsets::GroupOffsets;
+use super::reading_start::GroupStarts;
 use super::records::{GroupEvent, GroupMetadata, RemovedState};
 use super::share::ShareWorkQueue;
 use super::step::GroupStep;
@@ -16,10 +17,11 @@ use super::streams::reported::StateReports;
 use super::timers::{MemberTimer, MemberTimerKind, MemberTimers};
 use crate::connection_order::NewestConnection;
 use crate::machine::{BatchKind, CoordinatorMachine, CoordinatorRecord, Replayed, StepOutput, Ticket};
-use common::types::{ErrorCode, Mono, Now};
+use common::types::{ErrorCode, Mono, Now, Uuid};
 use metadata::MetadataImage;
+use metadata::image::TopicImage;
 use replication::partition::replica::TransactionMarker;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +63,8 @@ pub(super) struct GroupEntry {
     /// Its entry in `GroupMachine::timers`.
     timer: Option<Mono>,
     pub(super) rebalances: RebalanceHistory,
+    /// By id, for the topics that have grown while this shard saw the group read them.
+    pub(super) partitions_before_growth: BTreeMap<Uuid, i32>,
 }
 
 impl GroupMachine {
@@ -85,6 +89,23 @@ impl GroupMachine {
 
     pub(super) fn group(&self, group: &str) -> Option<&AnyGroup> {
         self.groups.get(group).map(|entry| &entry.group)
+    }
+
+    pub(super) fn starts<'a>(&'a self, group: &'a str) -> GroupStarts<'a> {
+        let partitions_before_growth = self.groups.get(group).map(|entry| &entry.partitions_before_growth);
+        GroupStarts { group, offsets: &self.offsets, partitions_before_growth }
+    }
+
+    /// `grown` has each topic with its previous partition count.
+    pub(super) fn topics_grown(&mut self, grown: &[(Arc<TopicImage>, i32)]) {
+        for (group, entry) in &mut self.groups {
+            for (topic, before) in grown {
+                let has_offsets = self.offsets.of(group).is_some_and(|all| all.contains_key(&topic.name));
+                if has_offsets || !entry.group.is_empty() && entry.group.is_subscribed_to(&topic.name) {
+                    entry.partitions_before_growth.entry(topic.id).or_insert(*before);
+                }
+            }
+        }
     }
 
     pub(super) fn classic(&self, group: &str) -> Option<&ClassicGroup> {

@@ -22,6 +22,7 @@ mod membership;
 mod memory;
 mod mirrored;
 mod offsets;
+mod reading_start;
 pub mod records;
 pub mod share;
 mod step;

@@ -59,7 +59,8 @@ pub(crate) struct CommitSpan {
 impl CommitSpan {
     fn of(commit: &OffsetCommit) -> CommitSpan {
         let at = commit.committed_at;
-        CommitSpan { first: at, last: at, has_own_expiry: commit.expires_at.is_some() }
+        let first = commit.start.map_or(at, |start| start.time().min(at));
+        CommitSpan { first, last: at, has_own_expiry: commit.expires_at.is_some() }
     }
 
     fn extend(&mut self, other: CommitSpan) {

@@ -11,6 +11,7 @@
 //! | 17, 19-23 | a streams group: `streams::records` | 0 | 0 |
 
 use super::consumer::records::ConsumerGroupChange;
+use super::reading_start::ReadingStart;
 use super::share::records::ShareGroupChange;
 use super::streams::records::StreamsGroupChange;
 use crate::codec::{self, SchemaReader, SchemaWrite};
@@ -100,6 +101,8 @@ pub struct OffsetCommit {
     pub topic_id: Uuid,
     /// Only in a topic that is or was mirrored.
     pub last_copy: Option<LastCopy>,
+    /// `None` if Kafka or a release before 0.9.0 has written the record, and with `expires_at`.
+    pub start: Option<ReadingStart>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -229,7 +232,7 @@ impl OffsetCommit {
     const OBSERVED_EPOCH: u32 = 10_000;
 
     fn encode(&self) -> Bytes {
-        let mut out = BytesMut::with_capacity(48 + self.metadata.len());
+        let mut out = BytesMut::with_capacity(64 + self.metadata.len());
         match self.expires_at {
             Some(at) => self.encode_with_expiry(at, &mut out),
             None => self.encode_flexible(&mut out),
@@ -257,8 +260,8 @@ impl OffsetCommit {
         let epoch = self
             .observed_epoch
             .map(|epoch| (Self::OBSERVED_EPOCH, Bytes::copy_from_slice(&epoch.0.to_be_bytes())));
-        match [topic_id, epoch, self.last_copy.map(LastCopy::encode)] {
-            [topic_id, None, None] => out.numbered_tags(topic_id.as_slice()),
+        match [topic_id, epoch, self.last_copy.map(LastCopy::encode), self.start.map(ReadingStart::encode)] {
+            [Some(topic_id), None, None, Some(start)] => out.numbered_tags(&[topic_id, start]),
             tags => out.numbered_tags(&Vec::from_iter(tags.into_iter().flatten())),
         }
     }
@@ -276,11 +279,12 @@ impl OffsetCommit {
         } else {
             None
         };
-        let (mut topic_id, mut observed_epoch, mut last_copy) = (Uuid::nil(), None, None);
+        let (mut topic_id, mut observed_epoch, mut last_copy, mut start) = (Uuid::nil(), None, None, None);
         value.tags(|tag, bytes| match tag {
             0 => topic_id = codec::uuid(bytes).unwrap_or_default(),
             Self::OBSERVED_EPOCH => observed_epoch = SchemaReader::new(bytes.clone()).i32().map(LeaderEpoch),
             LastCopy::TAG => last_copy = LastCopy::decode(bytes),
+            ReadingStart::TAG => start = ReadingStart::decode(bytes),
             _ => {}
         })?;
         Some(OffsetCommit {
@@ -292,6 +296,7 @@ impl OffsetCommit {
             expires_at,
             topic_id,
             last_copy,
+            start,
         })
     }
 }

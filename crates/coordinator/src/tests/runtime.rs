@@ -341,6 +341,7 @@ fn earlier_commit() -> CoordinatorRecord {
     let commit = OffsetCommit {
         observed_epoch: None,
         last_copy: None,
+        start: None,
         offset: 7,
         leader_epoch: LeaderEpoch::NONE,
         metadata: String::new(),

@@ -115,6 +115,25 @@ pub struct TokenOwner {
     pub lifetime: Duration,
 }
 
+/// The secret on which a login rests, if the cluster can withdraw it.
+#[derive(Clone, Debug)]
+pub enum LoginSecret {
+    /// `server` has the password.
+    Plain {
+        user: String,
+        server: Arc<SaslServer>,
+    },
+    Scram {
+        user: String,
+        hash: ScramHash,
+        credential: ScramCredential,
+    },
+    Token {
+        id: String,
+        expires_at: Wall,
+    },
+}
+
 /// The login of a client. The requests of a connection are handled one after the other.
 #[derive(Debug)]
 pub struct Login {
@@ -132,6 +151,7 @@ struct Phase {
     principal: Option<(Arc<str>, Mechanism)>,
     /// Whether the last login was by a delegation token.
     is_by_token: bool,
+    secret: Option<Box<LoginSecret>>,
     last_begun: Option<Instant>,
     /// Whether tokens arrive without a request header, after version 0 of SaslHandshake.
     has_bare_tokens: bool,
@@ -159,6 +179,15 @@ enum Step {
     /// The client has to acknowledge that its token is invalid.
     Refused(Mechanism, TokenError),
     Complete,
+}
+
+impl ScramAccount {
+    fn secret(&self, name: &str, hash: ScramHash, now: Wall) -> LoginSecret {
+        match &self.token {
+            Some(owner) => LoginSecret::Token { id: name.to_owned(), expires_at: now.plus(owner.lifetime) },
+            None => LoginSecret::Scram { user: name.to_owned(), hash, credential: self.credential.clone() },
+        }
+    }
 }
 
 impl SaslServer {
@@ -202,6 +231,11 @@ impl SaslServer {
         Some(name[..name.floor_char_boundary(MAX_CLAIMED_BYTES)].to_owned())
     }
 
+    /// The account of a user that does not exist, so that the exchange does not reveal that.
+    fn invented(&self, hash: ScramHash, user: &str) -> ScramAccount {
+        ScramAccount { credential: hash.invented(user, &self.secret), token: None }
+    }
+
     fn max_session(&self, mechanism: Mechanism) -> Option<Duration> {
         self.mechanisms.iter().find(|(enabled, _)| *enabled == mechanism)?.1
     }
@@ -240,6 +274,11 @@ impl Login {
     /// Whether the client has logged in by a delegation token.
     pub fn is_by_token(&self) -> bool {
         self.phase.lock().is_by_token
+    }
+
+    /// `None` before a login, and for OAUTHBEARER and GSSAPI, whose secrets another server issues.
+    pub fn secret(&self) -> Option<LoginSecret> {
+        self.phase.lock().secret.as_deref().cloned()
     }
 
     /// Whether the next frame is a token without a request header.
@@ -345,10 +384,11 @@ impl Login {
         }
         let (mechanism, outcome) = match std::mem::take(&mut phase.step) {
             Step::Chosen(mechanism) => match (ScramHash::of(mechanism), &self.server.tokens) {
-                (Some(hash), _) => match self.challenge(hash, token, find) {
-                    Ok((exchange, owner, challenge)) => {
-                        phase.step = Step::Scram(mechanism, Box::new(exchange), owner);
-                        return LoginStep::Continue(challenge);
+                (Some(hash), _) => match ClientFirst::parse(token) {
+                    Ok(first) => {
+                        let account = find(ScramLogin { name: &first.user, hash, is_token: first.is_token });
+                        let account = account.unwrap_or_else(|| self.server.invented(hash, &first.user));
+                        return phase.challenge(mechanism, hash, first, account, now);
                     }
                     Err(failure) => return phase.failed(mechanism, failure),
                 },
@@ -381,7 +421,10 @@ impl Login {
             }
         };
         match outcome.and_then(|identity| phase.identify(identity, mechanism)) {
-            Ok(Identity { answer, lifetime, .. }) => {
+            Ok(Identity { user, answer, lifetime, .. }) => {
+                if mechanism == Mechanism::Plain {
+                    phase.secret = Some(Box::new(LoginSecret::Plain { user, server: self.server.clone() }));
+                }
                 phase.step = Step::Complete;
                 let lifetime = lifetime.into_iter().chain(self.server.max_session(mechanism)).min();
                 let ends =
@@ -397,21 +440,6 @@ impl Login {
             Err(LoginFailure::Unavailable) => LoginStep::Unavailable,
             Err(failure) => phase.failed(mechanism, failure),
         }
-    }
-
-    fn challenge(
-        &self,
-        hash: ScramHash,
-        token: &[u8],
-        find: impl FnOnce(ScramLogin<'_>) -> Option<ScramAccount>,
-    ) -> Result<(ServerExchange, Option<TokenOwner>, Vec<u8>), LoginFailure> {
-        let first = ClientFirst::parse(token)?;
-        let account = find(ScramLogin { name: &first.user, hash, is_token: first.is_token });
-        let invented =
-            || ScramAccount { credential: hash.invented(&first.user, &self.server.secret), token: None };
-        let ScramAccount { credential, token } = account.unwrap_or_else(invented);
-        let (exchange, challenge) = ServerExchange::begin(hash, credential, first, &nonce());
-        Ok((exchange, token, challenge))
     }
 }
 
@@ -453,6 +481,21 @@ impl Step {
 }
 
 impl Phase {
+    /// Answers the first message of SCRAM.
+    fn challenge(
+        &mut self,
+        mechanism: Mechanism,
+        hash: ScramHash,
+        first: ClientFirst,
+        account: ScramAccount,
+        now: Wall,
+    ) -> LoginStep {
+        self.secret = Some(Box::new(account.secret(&first.user, hash, now)));
+        let (exchange, challenge) = ServerExchange::begin(hash, account.credential, first, &nonce());
+        self.step = Step::Scram(mechanism, Box::new(exchange), account.token);
+        LoginStep::Continue(challenge)
+    }
+
     /// The texts are those of Kafka: clients show them.
     fn failed(&self, mechanism: Mechanism, failure: LoginFailure) -> LoginStep {
         let kind = if self.principal.is_some() { "re-authentication" } else { "authentication" };

@@ -17,7 +17,8 @@ mod token;
 pub use client::{ClientExchange, nonce};
 pub use kerberos::{KerberosClient, KerberosError, read_keytab};
 pub use login::{
-    Login, LoginAttempt, LoginStep, MechanismChoice, SaslServer, ScramAccount, ScramLogin, TokenOwner,
+    Login, LoginAttempt, LoginSecret, LoginStep, MechanismChoice, SaslServer, ScramAccount, ScramLogin,
+    TokenOwner,
 };
 pub use oauth::{KeySetError, MIN_REFRESH, TokenError, TokenKeys};
 pub use scram::{ScramCredential, ScramHash};

@@ -1,6 +1,7 @@
 //! The state of a partition, as the metadata log stores it.
 
 use common::types::{BrokerEpoch, BrokerId, LeaderEpoch, Offset, PartitionEpoch, Uuid};
+use config::MinInsync;
 use serde::{Deserialize, Serialize};
 
 /// Replicas, ISR and leader of one partition.
@@ -128,12 +129,18 @@ impl PartitionImage {
         self.adding.iter().copied().filter(|id| !self.has_been_in_sync(*id) && !self.isr.contains(id))
     }
 
+    /// The ISR with which the leader acknowledges records. A replica counts only once it has been in sync.
+    pub fn required_isr(&self, min_insync: MinInsync) -> usize {
+        let counted = self.replicas.len() - self.first_copies().count();
+        min_insync.for_replicas(self.settled_replicas().count()).min(counted).max(1)
+    }
+
     /// Whether so many replicas were found without a log after a restore that acknowledged records may be on none of
     /// the others.
-    pub fn lacks_logs(&self, min_insync: usize) -> bool {
+    pub fn lacks_logs(&self, min_insync: MinInsync) -> bool {
         let has_no_log = |id: &BrokerId| self.blank.contains(id) && self.recovery.restored.contains(id);
         let logs = self.replica_brokers().filter(|id| !has_no_log(id)).count();
         let replicas = self.settled_replicas().count();
-        logs + min_insync.clamp(1, replicas.max(1)) <= replicas
+        logs + min_insync.for_replicas(replicas).clamp(1, replicas.max(1)) <= replicas
     }
 }

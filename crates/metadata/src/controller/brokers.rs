@@ -104,7 +104,7 @@ impl Command for FormCluster {
         let features = levels.iter().map(|(name, level)| Change::feature_level(name, *level));
         let min_insync = default_min_insync(inputs.policy);
         let users = self.users.iter().cloned().map(Change::ScramUserSet);
-        let changes = [formed].into_iter().chain(features).chain([min_insync]).chain(users);
+        let changes = [formed].into_iter().chain(features).chain(min_insync).chain(users);
         Ok((changes.collect(), self.cluster_id.clone()))
     }
 }

@@ -307,7 +307,7 @@ fn check_filter(present: &Overrides, values: &Overrides) -> ItemResult<()> {
 }
 
 /// All nodes must use the same `min.insync.replicas`. So brokers have no values of their own, and the default cannot be
-/// removed: the static configurations may differ.
+/// removed: the previous release would use the static configurations, which may differ.
 fn check_min_insync(resource: &ConfigResource, present: &Overrides, values: &Overrides) -> ItemResult<()> {
     let old = present.get(config::MIN_INSYNC_REPLICAS);
     let new = values.get(config::MIN_INSYNC_REPLICAS);

@@ -90,7 +90,7 @@ fn assignments(
     context: &PlacementContext,
 ) -> ItemResult<Vec<AssignedReplicas>> {
     let present = topic.partition_count();
-    let factor = topic.partition(0).map_or(1, |partition| partition.settled_replicas().count());
+    let factor = topic.replication_factor();
     let Some(assignments) = &request.assignments else {
         return context.place(present..request.count, factor);
     };

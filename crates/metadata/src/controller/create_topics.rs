@@ -9,6 +9,7 @@ use super::replicas::{Directories, check_brokers, new_partition};
 use super::topic_check::{Before, check_partition_count, check_topic};
 use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics, tiering};
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
+use crate::default_replication_factor;
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::{ConfigRequester, with_principals};
 use common::types::{BrokerId, ErrorCode, Uuid};
@@ -203,10 +204,10 @@ fn assignments(
     if !topic.assignments.is_empty() {
         return manual(topic, context.draft.image(), context.partitions_left);
     }
-    let config = &inputs.policy.config;
+    let (config, image) = (&inputs.policy.config, context.draft.image());
     let factor = match topic.replication_factor {
-        -1 => config.topics.replication_factor,
-        requested => i32::from(requested),
+        -1 => default_replication_factor(config, image, inputs.voters),
+        requested => requested,
     };
     let count = match topic.partitions {
         -1 => config.topics.partitions,
@@ -223,6 +224,15 @@ fn assignments(
         return Err(ApiError::new(ErrorCode::InvalidPartitions, message));
     }
     check_partition_limit(count as usize, context.partitions_left)?;
+    let registered = image.brokers.iter().count();
+    let is_expected = topic.replication_factor == -1 && !config.topics.replication_factor.explicit;
+    if is_expected && factor as usize > registered {
+        let message = format!(
+            "Only {registered} of the {factor} expected brokers have registered, and a topic gets a replica on each. \
+             Start the others, or choose a lower replication factor."
+        );
+        return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
+    }
     context.place(0..count, factor as usize)
 }
 

@@ -1,12 +1,12 @@
 //! The configuration of elections and of the minimum ISR. A topic's own value comes first, then the dynamic default for
-//! all brokers, then the static configuration of the controller.
+//! all brokers, then the static configuration of the controller, which the minimum ISR ignores.
 
 use super::{ElectionWait, Policy};
 use crate::MetadataImage;
 use crate::change::{BalancerState, Change, ConfigSet};
 use crate::image::{Brokers, ConfigResource, PartitionImage};
 use common::types::{TopicPartition, Uuid};
-use config::{MIN_INSYNC_REPLICAS, Overrides, TopicConfig, TopicSetting};
+use config::{MIN_INSYNC_REPLICAS, MinInsync, Overrides, TopicConfig, TopicSetting};
 
 const UNCLEAN_ELECTION: &str = TopicSetting::UNCLEAN_LEADER_ELECTION_ENABLE.name;
 
@@ -15,7 +15,6 @@ pub(super) const KEYS: &[&str] = &[MIN_INSYNC_REPLICAS, UNCLEAN_ELECTION];
 
 /// The policy of topics without values of their own.
 pub(super) struct DefaultIsrPolicy {
-    min_insync: usize,
     unclean_election: bool,
 }
 
@@ -24,7 +23,7 @@ pub(super) struct DefaultIsrPolicy {
 pub(super) struct IsrPolicy<'a> {
     pub brokers: &'a Brokers,
     /// `min.insync.replicas`
-    pub min_insync: usize,
+    pub min_insync: MinInsync,
     /// Whether a replica that may lack acknowledged records can be elected if there is no other.
     pub unclean_election: bool,
     /// Whether even a replica can be elected that has not been in sync since it was placed. Only at an operator's
@@ -40,17 +39,14 @@ impl DefaultIsrPolicy {
     pub fn new(image: &MetadataImage, policy: &Policy) -> DefaultIsrPolicy {
         let fixed = TopicConfig::resolve(&policy.config, &Overrides::new());
         let all = ConfigResource::all_brokers();
-        DefaultIsrPolicy {
-            min_insync: image.configs.min_insync(&all).unwrap_or(fixed.min_insync_replicas as usize),
-            unclean_election: flag(image, &all).unwrap_or(fixed.unclean_leader_election),
-        }
+        DefaultIsrPolicy { unclean_election: flag(image, &all).unwrap_or(fixed.unclean_leader_election) }
     }
 
     pub fn for_topic<'a>(&self, image: &'a MetadataImage, topic: &str) -> IsrPolicy<'a> {
         let own = ConfigResource::topic(topic);
         IsrPolicy {
             brokers: &image.brokers,
-            min_insync: image.configs.min_insync(&own).unwrap_or(self.min_insync),
+            min_insync: image.configs.effective_min_insync(topic),
             unclean_election: flag(image, &own).unwrap_or(self.unclean_election),
             blank_election: false,
             ended_wait: None,
@@ -59,14 +55,14 @@ impl DefaultIsrPolicy {
     }
 }
 
-/// Records the default `min.insync.replicas` in the log, so that all nodes use one value from the cluster's first entry
-/// on. If a leader acknowledged records with a smaller ISR than the controller assumes, replicas without them would
-/// become eligible.
-pub(super) fn default_min_insync(policy: &Policy) -> Change {
-    let fixed = TopicConfig::resolve(&policy.config, &Overrides::new()).min_insync_replicas;
+/// Records the controller's `min.insync.replicas` in the log, so that all nodes use one value from the cluster's first
+/// entry on. If a leader acknowledged records with a smaller ISR than the controller assumes, replicas without them
+/// would become eligible.
+pub(super) fn default_min_insync(policy: &Policy) -> Option<Change> {
+    let fixed = policy.config.configured_min_insync()?;
     let resource = ConfigResource::all_brokers();
     let key = MIN_INSYNC_REPLICAS.into();
-    Change::ConfigSet(ConfigSet { resource, key, value: fixed.to_string() })
+    Some(Change::ConfigSet(ConfigSet { resource, key, value: fixed.to_string() }))
 }
 
 impl IsrPolicy<'_> {
@@ -77,12 +73,12 @@ impl IsrPolicy<'_> {
 
     /// The minimum ISR of a partition with this number of replicas.
     pub fn min_isr(&self, replicas: usize) -> usize {
-        self.min_insync.min(replicas).max(1)
+        self.min_insync.for_replicas(replicas).min(replicas).max(1)
     }
 
-    /// The ISR with which the leader acknowledges records. A replica counts only once it has been in sync.
+    /// The ISR with which the leader acknowledges records.
     pub fn required_isr(&self, partition: &PartitionImage) -> usize {
-        self.min_isr(partition.replicas.len() - partition.first_copies().count())
+        partition.required_isr(self.min_insync)
     }
 }
 
@@ -105,8 +101,8 @@ mod tests {
         let resolved = DefaultIsrPolicy::new(&image, &policy).for_topic(&image, "t");
         let overrides = Overrides::clone(image.configs.of(&resource).unwrap());
         let topic = TopicConfig::resolve(&policy.config, &overrides);
-        assert_eq!((resolved.min_insync, resolved.unclean_election), (3, true));
-        assert_eq!((topic.min_insync_replicas, topic.unclean_leader_election), (3, true));
+        assert_eq!((resolved.min_insync, resolved.unclean_election), (MinInsync::fixed(3), true));
+        assert_eq!((topic.min_insync_replicas, topic.unclean_leader_election), (MinInsync::fixed(3), true));
     }
 
     fn set(key: &str, value: &str) -> Change {

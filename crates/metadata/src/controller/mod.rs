@@ -121,6 +121,8 @@ pub struct Inputs<'a> {
     pub index: u64,
     /// For how long this node has been the active controller.
     pub term_age: Duration,
+    /// The size of the quorum.
+    pub voters: usize,
     /// The starting point for placing replicas among equal brokers.
     pub seed: u64,
     /// Generates ids that were never used before.

@@ -254,6 +254,7 @@ mod tests {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
         let mut inputs = Inputs {
             term_age: std::time::Duration::MAX,
+            voters: 1,
             now: Now::default(),
             expiry_time: Now::default().wall,
             index: 1,

@@ -59,6 +59,7 @@ mod tests {
         let policy = Policy { config: BrokerConfig::default(), max_partitions_per_request: 1 };
         let mut inputs = Inputs {
             term_age: std::time::Duration::MAX,
+            voters: 1,
             now: Now { mono: Mono::from_ms(0), wall: Wall::from_unix_ms(wall_ms) },
             expiry_time: Wall::default(),
             index: image.last_entry + 1,

@@ -84,6 +84,7 @@ impl Cluster {
         let policy = &self.policy;
         let mut inputs = Inputs {
             term_age: std::time::Duration::MAX,
+            voters: 1,
             now,
             expiry_time: now.wall,
             index,

@@ -66,6 +66,17 @@ impl Command for UpdateFeatures {
     }
 }
 
+impl FeatureUpdate {
+    /// The level of `drave.version` that this update asks for, or that comes with it.
+    pub fn raised_drave_version(&self) -> Option<i16> {
+        match (self.name.as_str(), self.direction) {
+            (DRAVE_VERSION, UpdateDirection::Upgrade) => Some(self.level),
+            (METADATA_VERSION, UpdateDirection::Upgrade) => Some(features::drave_version_with(self.level)),
+            _ => None,
+        }
+    }
+}
+
 /// The changes that take a cluster to [`OLDEST_LEVEL`].
 pub(crate) fn lift_changes(image: &MetadataImage, config: &BrokerConfig) -> Vec<Change> {
     let levels = features::lifted_levels(image).into_iter();
@@ -98,11 +109,7 @@ impl Request<'_> {
             updates.retain(|update| self.is_known(&update.name));
         }
         updates.retain(|update| !(BUILT_IN.contains(&&*update.name) && update.level == BUILT_IN_LEVEL));
-        let is_raised = |update: &&FeatureUpdate| {
-            update.name == METADATA_VERSION && update.direction == UpdateDirection::Upgrade
-        };
-        let raised = updates.iter().find(is_raised);
-        let implied = raised.map(|raised| features::drave_version_with(raised.level));
+        let implied = updates.iter().find_map(FeatureUpdate::raised_drave_version);
         let is_named = updates.iter().any(|update| update.name == DRAVE_VERSION);
         if let Some(level) = implied.filter(|level| *level > self.image.drave_version() && !is_named) {
             let name = DRAVE_VERSION.into();

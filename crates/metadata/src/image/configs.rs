@@ -4,9 +4,8 @@ use super::changed_keys::ChangedKeys;
 use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use crate::principals::copy_target;
 use config::{
-    GroupDeadLetters, MIN_INSYNC_REPLICAS, QUEUE_GROUPS, RedrivePolicy, ShareGroupDefaults,
-    ShareGroupSettings, StreamsGroupDefaults, StreamsGroupSettings, StreamsMemberSettings, TopicSetting,
-    is_queue,
+    GroupDeadLetters, MIN_INSYNC_REPLICAS, MinInsync, QUEUE_GROUPS, RedrivePolicy, StreamsGroupDefaults,
+    StreamsGroupSettings, StreamsMemberSettings, TopicSetting, is_queue,
 };
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,14 +42,10 @@ impl ConfigsImage {
     }
 
     /// The topic's `min.insync.replicas`, or else the default of the cluster.
-    pub fn effective_min_insync(&self, topic: &str) -> usize {
+    pub fn effective_min_insync(&self, topic: &str) -> MinInsync {
         let own = self.min_insync(&ConfigResource::topic(topic));
-        own.or_else(|| self.min_insync(&ConfigResource::all_brokers())).unwrap_or(1)
-    }
-
-    /// The settings of a share group.
-    pub fn share_group(&self, group: &str, defaults: &ShareGroupDefaults) -> ShareGroupSettings {
-        defaults.of(self.of(&ConfigResource::group(group)).map(|own| &**own))
+        let stored = own.or_else(|| self.min_insync(&ConfigResource::all_brokers()));
+        stored.map_or(MinInsync::DEFAULT, MinInsync::fixed)
     }
 
     /// The settings of a streams group.

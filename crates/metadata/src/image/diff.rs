@@ -29,6 +29,15 @@ impl TopicsImage {
         delta
     }
 
+    /// The topics that have got further partitions, each with its partition count in `older`.
+    pub fn grown_since(&self, older: &TopicsImage) -> Vec<(Arc<TopicImage>, i32)> {
+        let grown = |topic: Arc<TopicImage>| {
+            let before = older.by_id(topic.id)?.partition_count();
+            (before < topic.partition_count()).then_some((topic, before))
+        };
+        self.delta_since(older).changed.into_iter().filter_map(grown).collect()
+    }
+
     /// The names and ids of topics that cannot even be restored any more.
     pub fn lost_since(&self, older: &TopicsImage) -> Vec<(String, Uuid)> {
         let lost = self.touched_since(older).into_iter().filter(|id| !self.is_kept(*id));

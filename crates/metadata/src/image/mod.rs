@@ -37,7 +37,7 @@ use common::backup_catalog::{BackupCatalog, RunningBackup};
 use common::quota::QuotaRules;
 use common::store_lease::StoreLease;
 use common::types::{BrokerId, TopicPartition, Uuid};
-use config::Overrides;
+use config::{Overrides, ShareDefaults, ShareGroupDefaults, ShareGroupSettings};
 use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
 
@@ -108,6 +108,21 @@ impl MetadataImage {
     /// can be sent.
     pub fn drave_version(&self) -> i16 {
         self.feature_level(DRAVE_VERSION)
+    }
+
+    /// True only if no SCRAM user or delegation token has changed since the image `older`.
+    pub fn has_credentials_of(&self, older: &MetadataImage) -> bool {
+        self.users.0.ptr_eq(&older.users.0) && self.tokens.0.ptr_eq(&older.tokens.0)
+    }
+
+    /// The behaviour of share groups without settings.
+    pub fn share_defaults(&self) -> ShareDefaults {
+        crate::features::share_defaults(self.drave_version())
+    }
+
+    /// The settings of a share group.
+    pub fn share_group(&self, group: &str, defaults: &ShareGroupDefaults) -> ShareGroupSettings {
+        defaults.of(self.configs.of(&ConfigResource::group(group)).map(|own| &**own), self.share_defaults())
     }
 
     /// The finalised level of a feature, or 0.

@@ -5,7 +5,7 @@ use rpds::RedBlackTreeMapSync;
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct TokensImage(RedBlackTreeMapSync<String, Arc<DelegationToken>>);
+pub struct TokensImage(pub(super) RedBlackTreeMapSync<String, Arc<DelegationToken>>);
 
 impl TokensImage {
     pub fn get(&self, id: &str) -> Option<&DelegationToken> {

@@ -92,6 +92,11 @@ impl TopicImage {
         self.partitions.len() as i32
     }
 
+    /// The replicas of the first partition, without those that a reassignment adds.
+    pub fn replication_factor(&self) -> usize {
+        self.partition(0).map_or(0, |first| first.settled_replicas().count())
+    }
+
     pub fn partition_ids(&self) -> impl Iterator<Item = TopicPartition> + use<> {
         let topic = self.id;
         (0..self.partition_count()).map(move |partition| TopicPartition { topic, partition })

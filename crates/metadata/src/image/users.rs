@@ -8,7 +8,7 @@ use transport::sasl::{ScramCredential, ScramHash};
 
 /// Credentials by user and mechanism.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct UsersImage(RedBlackTreeMapSync<String, Arc<BTreeMap<ScramHash, ScramCredential>>>);
+pub struct UsersImage(pub(super) RedBlackTreeMapSync<String, Arc<BTreeMap<ScramHash, ScramCredential>>>);
 
 impl UsersImage {
     pub fn credential(&self, name: &str, hash: ScramHash) -> Option<&ScramCredential> {

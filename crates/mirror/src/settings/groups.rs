@@ -6,10 +6,11 @@ use crate::merge::{MergeStep, merge};
 use crate::supervisor::SyncFindings;
 use crate::topics::is_following;
 use crate::{Mirror, MirrorError, MirrorResult, Patterns};
-use client::{ClusterClient, ConfigOwner, SourceGroup};
+use client::{ClientError, ClusterClient, ConfigOwner, SourceGroup};
 use common::mirror::NameMatcher;
 use config::{ORDER_BY_KEY, Overrides, QUEUE_GROUPS, SHARE_ORDER};
 use host::configs::overrides;
+use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::{MirrorEdit, OFFSETS_TOPIC};
 use metadata::image::{ConfigResource, ResourceKind};
@@ -25,6 +26,8 @@ pub(super) struct GroupSelection {
     pub required: BTreeSet<String>,
     /// Consumer groups with settings, and groups that have not started, so that their topics are unknown.
     pub optional: BTreeSet<String>,
+    /// The share groups among the required ones.
+    shared: BTreeSet<String>,
     /// The groups that read only other topics, with these topics.
     others: BTreeMap<String, BTreeSet<String>>,
     /// The source does not list the groups that have settings.
@@ -34,6 +37,20 @@ pub(super) struct GroupSelection {
 impl GroupSelection {
     pub fn names(&self) -> impl Iterator<Item = &String> {
         self.required.iter().chain(&self.optional)
+    }
+
+    pub async fn read_settings(
+        &self,
+        source: &mut ClusterClient,
+        image: &MetadataImage,
+    ) -> MirrorResult<BTreeMap<String, Result<ReportedSettings, ClientError>>> {
+        let mut found = ReportedSettings::read(source, image, ConfigOwner::Group, self.names()).await?;
+        for name in &self.shared {
+            if let Some(Ok(settings)) = found.get_mut(name) {
+                settings.for_share_group();
+            }
+        }
+        Ok(found)
     }
 }
 
@@ -74,6 +91,9 @@ impl Mirror {
                 };
                 let read = BTreeSet::from_iter(offsets.into_keys().map(|(topic, _)| topic));
                 if read.iter().any(|topic| topics.contains_key(topic)) {
+                    if listed.kind.eq_ignore_ascii_case("share") {
+                        found.shared.insert(listed.group.clone());
+                    }
                     found.required.extend((!listed.is_of_consumers()).then_some(listed.group));
                 } else if !read.is_empty() {
                     found.others.entry(listed.group).or_default().extend(read);
@@ -107,9 +127,7 @@ impl Mirror {
         if groups.is_partial {
             findings.note(UNLISTED.into(), "groups");
         }
-        for (name, settings) in
-            ReportedSettings::read(source, &image, ConfigOwner::Group, groups.names()).await?
-        {
+        for (name, settings) in groups.read_settings(source, &image).await? {
             let (is_required, subject) = (groups.required.contains(&name), format!("group {name}"));
             let outcome = match settings {
                 Ok(settings) => self.follow_group(&name, &settings, is_required, findings).await?,

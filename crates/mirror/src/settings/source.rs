@@ -3,7 +3,7 @@
 use crate::{Mirror, MirrorResult};
 use client::{ClientError, ClusterClient, ConfigOwner, MirroredSettings, SourceConfigs};
 use common::mirror::{MirrorOptions, TopicSettingRule};
-use config::{Overrides, Scope, validate};
+use config::{Overrides, Scope, ShareDefaults, validate};
 use host::acls::refusal;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
@@ -25,6 +25,8 @@ pub(crate) struct ReportedSettings {
     pub above_level: BTreeSet<String>,
     /// `None` if the source does not tell.
     principals: Option<Overrides>,
+    /// The source's defaults that a share group needs as settings here.
+    share_defaults: Overrides,
 }
 
 impl ReportedSettings {
@@ -37,26 +39,41 @@ impl ReportedSettings {
         let names = Vec::from_iter(names.into_iter().cloned());
         let described = source.source_configs(owner, &names).await?.into_iter();
         Ok(described
-            .map(|(name, found)| (name, found.map(|it| ReportedSettings::of(owner, it).storable_in(image))))
+            .map(|(name, found)| {
+                (name, found.map(|it| ReportedSettings::of(owner, it, image).storable_in(image)))
+            })
             .collect())
     }
 
-    fn of(owner: ConfigOwner, SourceConfigs { configs, principals }: SourceConfigs) -> ReportedSettings {
+    fn of(
+        owner: ConfigOwner,
+        SourceConfigs { configs, principals }: SourceConfigs,
+        image: &MetadataImage,
+    ) -> ReportedSettings {
         let own = configs.iter().filter(|it| it.source.is_own(owner, false));
         let mut omitted =
             BTreeMap::from_iter(own.map(|it| (it.name.clone(), it.value.clone().unwrap_or_default())));
+        let mut share_defaults = Overrides::new();
         let values = if owner == ConfigOwner::Topic {
             MirroredSettings::of(configs).copied
         } else {
-            let reported = configs.into_iter().filter_map(|it| Some((it.name, it.value?)));
+            let reported =
+                Overrides::from_iter(configs.into_iter().filter_map(|it| Some((it.name, it.value?))));
+            share_defaults =
+                ShareDefaults::described_by(&reported, &omitted).to_keep(&omitted, image.share_defaults());
             let is_copied = |(key, value): &(String, String)| {
                 omitted.contains_key(key) && validate(Scope::Group, key, value).is_ok()
             };
-            reported.filter(is_copied).collect()
+            reported.into_iter().filter(is_copied).collect()
         };
         omitted.retain(|key, _| !values.contains_key(key));
         let principals = principals.as_ref().map(only_principals);
-        ReportedSettings { values, omitted, principals, above_level: BTreeSet::new() }
+        ReportedSettings { values, omitted, principals, above_level: BTreeSet::new(), share_defaults }
+    }
+
+    /// A share group keeps its behaviour, whatever the defaults of this cluster.
+    pub(super) fn for_share_group(&mut self) {
+        self.values.append(&mut self.share_defaults);
     }
 
     /// One key above the cluster's level would make it refuse all others.

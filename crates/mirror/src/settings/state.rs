@@ -131,7 +131,7 @@ impl SettingsState {
             values.insert(name.clone(), add(ConfigResource::topic(name), found.remove(name), false));
         }
         let groups = mirror.select_groups(source, &options.groups.matcher()?, &values).await?;
-        let mut found = ReportedSettings::read(source, &image, ConfigOwner::Group, groups.names()).await?;
+        let mut found = groups.read_settings(source, &image).await?;
         for name in groups.names() {
             add(ConfigResource::group(name), found.remove(name), groups.optional.contains(name));
         }

@@ -104,6 +104,9 @@ async fn try_open(
     }
     let peer = Arc::new(peer);
     shared.clients.add(&peer);
+    if peer.login.is_some() {
+        slot.control.track_login(&peer);
+    }
     let max_idle = shared.settings.max_idle;
     let max_idle = if peer.is_identified() { max_idle } else { max_idle.min(LOGIN_TIMEOUT) };
     let mut reader = FrameReader::new(shared.settings.max_login_bytes, false);

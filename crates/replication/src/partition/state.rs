@@ -33,6 +33,7 @@ pub use lag::LagLimits;
 
 use common::mirror::{MirrorState, PartitionMirror};
 use common::types::{BrokerEpoch, BrokerId, ErrorCode, LeaderEpoch, Mono, Offset, PartitionEpoch};
+use config::MinInsync;
 use follower::FollowerState;
 use isr::PendingIsrChange;
 use lag::LogEndHistory;
@@ -130,7 +131,7 @@ pub struct State {
     assignment: Assignment,
     extent: LogOffsets,
     high_watermark: Offset,
-    min_insync: usize,
+    min_insync: MinInsync,
     /// Log end at the start of this leader's epoch. A follower below it may have records that this leader lacks.
     epoch_start: Offset,
     /// The other replicas, as seen in this leader epoch.
@@ -171,7 +172,7 @@ impl State {
             assignment,
             extent,
             high_watermark: checkpointed,
-            min_insync: 1,
+            min_insync: MinInsync::fixed(1),
             epoch_start: extent.log_end,
             followers: BTreeMap::new(),
             pending: None,
@@ -263,13 +264,17 @@ impl State {
         });
     }
 
-    /// `min.insync.replicas` of the topic, capped at the number of replicas.
-    pub(crate) fn set_min_insync(&mut self, min_insync: usize) {
+    pub(crate) fn set_min_insync(&mut self, min_insync: MinInsync) {
         self.min_insync = min_insync;
     }
 
-    pub fn min_insync(&self) -> usize {
+    pub(crate) fn min_insync(&self) -> MinInsync {
         self.min_insync
+    }
+
+    /// `min.insync.replicas` for the present replicas. It can exceed their number.
+    fn min_isr(&self) -> usize {
+        self.min_insync.for_replicas(self.assignment.replicas.len() - self.assignment.adding.len())
     }
 
     pub fn leads(&self) -> bool {
@@ -359,7 +364,7 @@ impl State {
     }
 
     fn required_isr(&self) -> usize {
-        self.min_insync.min(self.assignment.replicas.len() - self.assignment.first_copies.len())
+        self.min_isr().min(self.assignment.replicas.len() - self.assignment.first_copies.len())
     }
 
     /// Whether this replica is being copied, and has not been in sync since it was placed.

@@ -410,7 +410,7 @@ impl ShareLeader {
     }
 
     fn settings(&self, image: &MetadataImage, group: &str) -> ShareGroupSettings {
-        image.configs.share_group(group, &self.defaults)
+        image.share_group(group, &self.defaults)
     }
 }
 

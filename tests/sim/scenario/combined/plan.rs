@@ -152,8 +152,8 @@ impl GroupPlan {
         let (has_short_locks, has_backoff, has_breaker) = (one_in(2), one_in(2), one_in(3));
         let limit = rules.delivery_limit;
         let settings = selected(&[
-            (rules.resets_to_earliest, "share.auto.offset.reset=earliest"),
-            (rules.reads_committed, "share.isolation.level=read_committed"),
+            (!rules.resets_to_earliest, "share.auto.offset.reset=latest"),
+            (!rules.reads_committed, "share.isolation.level=read_uncommitted"),
             (rules.wants_only_mail, "drave.share.filter=header.type=mail"),
             (rules.has_ttl, &format!("drave.share.ttl.ms={}", OLD_MS / 2)),
             (limit != DELIVERY_LIMIT, &format!("share.delivery.count.limit={limit}")),
@@ -161,7 +161,9 @@ impl GroupPlan {
             (has_dead_letters && one_in(2), &format!("errors.deadletterqueue.copy.record.enable={copies}")),
             (has_short_locks, &format!("share.record.lock.duration.ms={RECORD_LOCK_MS}")),
             (has_backoff, &format!("drave.share.backoff.ms={backoff}")),
+            (!has_backoff, "drave.share.backoff.ms=0"),
             (has_breaker, "drave.share.breaker.ms=100"),
+            (!has_breaker, "drave.share.breaker.ms=0"),
             (has_backoff || has_breaker, "drave.share.backoff.max.ms=1500"),
             (one_in(3), "drave.share.priority=urgent:3,normal:1"),
             (one_in(3), "share.partition.max.record.locks=100"),

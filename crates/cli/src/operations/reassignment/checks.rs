@@ -2,7 +2,7 @@
 
 use crate::operations::health::damaged_partitions;
 use crate::operations::replicas::{ReplicaAssignments, assignments, present_replicas};
-use crate::operations::topic_settings::DescribedSettings;
+use crate::operations::topic_settings::described_configs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::node_list;
 use crate::terminal::screen::Screen;
@@ -105,11 +105,12 @@ async fn damage_if_known(
     Ok(None)
 }
 
+/// 1 unless it is set: the default follows the replicas.
 pub async fn min_insync(cluster: &mut ClusterClient, topic: &str) -> Result<usize, ClientError> {
-    let settings = DescribedSettings::of(cluster, topic).await?;
-    Ok(settings
-        .and_then(|settings| settings.get(TopicSetting::MIN_INSYNC_REPLICAS.name)?.parse().ok())
-        .unwrap_or(1))
+    let mut configs = described_configs(cluster, topic).await?.into_iter().flatten();
+    let found = configs.find(|config| config.name == TopicSetting::MIN_INSYNC_REPLICAS.name);
+    let set = found.filter(|config| !config.source.is_default()).and_then(|config| config.value);
+    Ok(set.and_then(|value| value.trim().parse().ok()).unwrap_or(1))
 }
 
 fn describe_losses(planned: &PartitionMove, present: &[i32], min_insync: usize) -> Vec<String> {

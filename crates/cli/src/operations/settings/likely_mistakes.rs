@@ -126,7 +126,12 @@ impl SettingChanges<'_> {
                 if is_reset { config.inherited(self.owner, false) } else { config.value.as_deref() };
             self.value(key).or(unless_set)?.trim().parse::<u64>().ok()
         };
-        let (backoff, max) = (new_value(BACKOFF)?, new_value(MAX_BACKOFF)?);
+        let (backoff, mut max) = (new_value(BACKOFF)?, new_value(MAX_BACKOFF)?);
+        let has_max = configs.iter().any(|it| it.name == MAX_BACKOFF && it.source.is_own(self.owner, false));
+        if !has_max && self.value(MAX_BACKOFF).is_none() {
+            // A backoff of the group's own raises the default.
+            max = GroupSetting::SHARE_BACKOFF_MAX_MS.of(None).as_millis() as u64;
+        }
         (backoff > max).then(|| {
             format!(
                 "{BACKOFF}={backoff} is capped by {MAX_BACKOFF}={max}: raise the maximum for a longer backoff"

@@ -76,7 +76,7 @@ impl GroupMachine {
     }
 
     fn share_settings(&self, group: &str, image: &MetadataImage) -> ShareGroupSettings {
-        image.configs.share_group(group, &self.config.share)
+        image.share_group(group, &self.config.share)
     }
 
     pub(super) fn share_draft<'a>(

@@ -35,6 +35,7 @@ impl Groups {
             expires_at: None,
             topic_id: Uuid::nil(),
             last_copy: None,
+            start: None,
         };
         (OffsetKey { group: group.into(), topic: "t1".into(), partition: partition as i32 }, commit)
     }
@@ -67,6 +68,19 @@ impl Groups {
         Arc::make_mut(&mut *self.0.driver.image.lock()).apply_all(&[Change::ConfigSet(set)]).unwrap();
     }
 
+    fn set_retention(&mut self, ms: &str) {
+        let set =
+            ConfigSet { resource: ConfigResource::topic("t1"), key: "retention.ms".into(), value: ms.into() };
+        Arc::make_mut(&mut *self.0.driver.image.lock()).apply_all(&[Change::ConfigSet(set)]).unwrap();
+    }
+
+    /// Lets days pass, up to the next check for expired offsets. Returns the groups that keep theirs.
+    fn after_days(&mut self, days: u32) -> Vec<String> {
+        self.pass(days * 24 * 60 * MINUTE);
+        self.0.run("advance 600000");
+        Vec::from_iter(self.0.driver.machine.saved_offsets().into_iter().map(|(group, _)| group))
+    }
+
     fn begin_census(&self, limit: usize) -> GroupCensus {
         let mut census = GroupCensus::new(limit);
         self.0.driver.machine.usages().for_each(|usage| census.add(&usage, self.0.driver.now.wall));
@@ -89,14 +103,14 @@ impl Groups {
 }
 
 #[test]
-fn an_offset_takes_at_most_200_bytes_and_a_census_does_not_grow_with_the_groups() {
+fn an_offset_takes_at_most_210_bytes_and_a_census_does_not_grow_with_the_groups() {
     let costs = [200, 2_000].map(|count| {
         let mut groups = Groups::new();
         let empty = ALLOCATOR.bytes();
         groups.abandon(count);
         let loaded = ALLOCATOR.bytes();
         let each = (loaded - empty) as usize / (count * PARTITIONS);
-        assert!(each <= 200, "{each} bytes for each offset");
+        assert!(each <= 210, "{each} bytes for each offset");
         let census = groups.begin_census(100);
         let bytes = ALLOCATOR.bytes() - loaded;
         let (counts, chosen) = census.finish();
@@ -184,4 +198,41 @@ fn a_mirror_copies_nothing_of_the_groups_in_other_topics() {
         ALLOCATOR.allocations(|| assert_eq!(machine.stored_positions_where(|_| false), []))
     });
     assert_eq!(allocations, [0; 2]);
+}
+
+#[test]
+fn offsets_last_for_the_retention_of_their_topic_and_at_least_a_week() {
+    for (retention_ms, days) in [("1000", 7), ("7776000000", 90)] {
+        let mut groups = Groups::new();
+        groups.set_retention(retention_ms);
+        groups.commit("billing");
+        assert_eq!(groups.after_days(days - 1), ["billing"]);
+        assert!(groups.after_days(1).is_empty());
+    }
+}
+
+#[test]
+fn short_lived_groups_expire_after_a_week_only_while_there_are_too_many() {
+    let mut groups = Groups::new();
+    groups.set_retention("-1");
+    groups.commit("nightly");
+    groups.after_days(1);
+    groups.0.run("commit x group=nightly offsets=t1/0:5");
+    groups.commit("web-1");
+    assert_eq!(groups.after_days(400), ["nightly", "web-1"]);
+    groups.0.driver.machine.cleanup.is_crowded.store(true, std::sync::atomic::Ordering::Relaxed);
+    groups.commit("web-2");
+    assert_eq!(groups.after_days(6), ["nightly", "web-2"]);
+    assert_eq!(groups.after_days(1), ["nightly"]);
+}
+
+#[test]
+fn a_stopped_group_of_the_previous_release_gets_the_start_of_later_partitions() {
+    let mut groups = Groups::new();
+    groups.commit("billing");
+    groups.after_days(0);
+    groups.0.run("restart");
+    groups.0.driver.set_topics(&[&format!("t1:{}", PARTITIONS + 1)]);
+    let fetched = groups.0.run(&format!("fetch x group=billing offsets=t1/{PARTITIONS}"));
+    assert_eq!(fetched, [format!("x: t1/{PARTITIONS} 0 epoch=-1 \"\"")]);
 }

@@ -38,6 +38,7 @@ fn offset(version: i16) -> GroupEvent {
     let value = OffsetCommit {
         observed_epoch: None,
         last_copy: None,
+        start: None,
         offset: 1_234_567_890_123,
         leader_epoch: if version >= 3 { LeaderEpoch(5) } else { LeaderEpoch::NONE },
         metadata: "mëta".to_owned(),

@@ -53,7 +53,12 @@ impl Runner {
             "clock" => self.driver.step_clock(caller.parse().unwrap()),
             "expiry-lag" => self.driver.set_expiry_lag(caller.parse().unwrap()),
             "group-config" => self.driver.set_group_config(args.group(), caller),
-            "topics" => self.driver.set_topics(&words[1..]),
+            "topics" => {
+                let before = self.driver.image.lock().topics.clone();
+                self.driver.set_topics(&words[1..]);
+                let grown = self.driver.image.lock().topics.grown_since(&before);
+                self.driver.machine.topics_grown(&grown);
+            }
             verb => {
                 let command =
                     self.command(verb, &args).unwrap_or_else(|| panic!("unknown command: {line:?}"));
@@ -83,7 +88,8 @@ impl Runner {
             Duration::from_millis(args.number("initial-delay", 3000) as u64);
         config.streams.initial_rebalance_delay_ms = args.number("initial-delay", 3000) as i32;
         config.offsets.metadata_max_bytes = args.number("metadata-max", 4096) as usize;
-        config.offsets.retention = Duration::from_millis(args.number("retention", 604_800_000) as u64);
+        config.offsets.retention.explicit = true;
+        config.offsets.retention.time = Duration::from_millis(args.number("retention", 604_800_000) as u64);
         let log = std::mem::take(&mut self.driver.log);
         let image = self.driver.image.lock().clone();
         self.driver = Driver::new(config);

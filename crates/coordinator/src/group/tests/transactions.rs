@@ -23,6 +23,7 @@ impl Log {
         let value = OffsetCommit {
             observed_epoch: None,
             last_copy: None,
+            start: None,
             offset,
             leader_epoch: LeaderEpoch::NONE,
             metadata: String::new(),

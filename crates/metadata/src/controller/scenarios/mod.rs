@@ -8,7 +8,7 @@ mod input;
 mod output;
 
 use super::*;
-use crate::change::{DRAVE_VERSION, MetadataEntry};
+use crate::change::{ConfigResource, ConfigSet, DRAVE_VERSION, MetadataEntry};
 use crate::features;
 use crate::image::{MetadataPosition, TopicImage};
 use common::types::{Now, Uuid};
@@ -75,6 +75,7 @@ impl World {
             expiry_time: Now::default().wall,
             index: predecessor + 1,
             term_age: self.term_age,
+            voters: 1,
             seed: self.seed,
             fresh_id: &mut fresh_id,
             policy: &self.policy,
@@ -112,6 +113,12 @@ impl World {
                 let (name, level) = rest.split_once('=').expect("name=level");
                 let changes = vec![Change::feature_level(name, level.parse().expect("a number"))];
                 self.commit(MetadataEntry { term: 1, predecessor: self.image.last_entry, changes });
+            }
+            // Gives the cluster a `min.insync.replicas`, as if it had formed with one.
+            "stored-minimum" => {
+                let (resource, key) = (ConfigResource::all_brokers(), config::MIN_INSYNC_REPLICAS.into());
+                let set = Change::ConfigSet(ConfigSet { resource, key, value: rest.into() });
+                self.image.apply_all(&[set]).expect("a valid change");
             }
             _ => return input::submit(self, verb, rest, items),
         }

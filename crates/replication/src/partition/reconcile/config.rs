@@ -219,7 +219,10 @@ mod tests {
             );
             let effective = effective(&fixed, &all, &own).expect("the durability keys agree with the file");
             let settings = settings(&effective, &Overrides::new());
-            assert_eq!((settings.min_insync, settings.syncs_every_acknowledgement), (2, true));
+            assert_eq!(
+                (settings.min_insync.for_replicas(2), settings.syncs_every_acknowledgement),
+                (2, true)
+            );
         }
     }
 }

@@ -346,7 +346,7 @@ impl Replica {
             return;
         }
         let mut inner = self.inner.lock();
-        let min_insync = settings.min_insync.max(inner.state.min_insync());
+        let min_insync = settings.min_insync.stricter(inner.state.min_insync());
         inner.state.set_min_insync(min_insync);
         inner.state.set_write_caching(settings.caches_writes);
         self.configure_log(&mut inner.log, settings.log.clone());
@@ -369,7 +369,7 @@ impl Replica {
     }
 
     /// `min.insync.replicas`
-    pub fn min_insync(&self) -> usize {
+    pub fn min_insync(&self) -> config::MinInsync {
         self.settings.load().min_insync
     }
 

@@ -25,7 +25,7 @@ pub struct ReplicaSettings {
     pub has_flush_limit: bool,
     /// `flush.messages=1`: `acks=1` waits for the leader's sync.
     pub syncs_every_acknowledgement: bool,
-    pub min_insync: usize,
+    pub min_insync: config::MinInsync,
     pub compaction: CompactionConfig,
     /// `cleanup.policy` contains `delete`: DeleteRecords is allowed.
     pub may_delete: bool,
@@ -85,7 +85,7 @@ impl ReplicaSettings {
             caches_writes: topic.caches_writes && topic.flush_messages != 1,
             has_flush_limit: topic.flush_messages < i64::MAX || millis(topic.flush_ms) <= MAX_UNSYNCED_AGE,
             syncs_every_acknowledgement: topic.flush_messages == 1,
-            min_insync: topic.min_insync_replicas.max(1) as usize,
+            min_insync: topic.min_insync_replicas,
             compaction: topic.compaction.clone(),
             may_delete: topic.cleanup.delete,
             has_record_ttl: topic.has_record_ttl,

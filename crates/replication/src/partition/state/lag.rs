@@ -227,12 +227,12 @@ impl State {
                 slowest = slowest.max(Some((lag, *id)));
             }
         }
-        slowest.map(|(_, id)| id).filter(|_| self.assignment.isr.len() - leaving.len() > self.min_insync)
+        slowest.map(|(_, id)| id).filter(|_| self.assignment.isr.len() - leaving.len() > self.min_isr())
     }
 
     /// Whether this leader may be at fault, and one of these followers may still report a failed link.
     fn awaits_report(&self, leaving: &[(BrokerId, IsrReason)], now: Mono, limits: LagLimits) -> bool {
-        let are_needed = self.assignment.isr.len() - leaving.len() < self.min_insync;
+        let are_needed = self.assignment.isr.len() - leaving.len() < self.min_isr();
         if !are_needed && !self.are_several_silent(now, limits) {
             return false;
         }

@@ -76,7 +76,7 @@ fn a_leader_knows_when_all_candidates_have_fetched() {
 #[test]
 fn a_first_copy_counts_for_the_minimum_isr_as_soon_as_it_has_joined() {
     let mut state = State::new(BrokerId(1), 0, LogOffsets::default());
-    state.set_min_insync(2);
+    state.set_min_insync(MinInsync::fixed(2));
     let first_copies = vec![BrokerId(2), BrokerId(3)];
     state.apply_assignment(Assignment { first_copies, ..assigned(1, 0, 0, &[1]) }, time(0));
     assert!(append_to(&mut state, 5) && state.check_in_sync().is_ok());
@@ -151,7 +151,7 @@ fn fetches_of_a_broker_without_a_replica_are_rejected() {
 fn acknowledgements_do_not_outlive_the_broker_epoch() {
     let mut state = leader(&[1, 2]);
     append_to(&mut state, 5);
-    state.set_min_insync(2);
+    state.set_min_insync(MinInsync::fixed(2));
     let _ = fetch(&mut state, 2, 5, 0);
     append_to(&mut state, 9);
     let restarted =
@@ -165,13 +165,13 @@ fn acknowledgements_do_not_outlive_the_broker_epoch() {
 #[test]
 fn the_low_watermark_is_unknown_while_the_isr_is_too_small() {
     let mut state = leader(&[1]);
-    state.set_min_insync(2);
+    state.set_min_insync(MinInsync::fixed(2));
     state.apply_assignment(
         Assignment { epochs: [(1, 11)].map(registered).into(), ..assigned(1, 0, 1, &[1]) },
         time(0),
     );
     assert_eq!(state.low_watermark(), -1);
-    state.set_min_insync(1);
+    state.set_min_insync(MinInsync::fixed(1));
     assert_eq!(state.low_watermark(), 0);
 }
 
@@ -202,7 +202,7 @@ fn a_follower_with_deleted_records_does_not_join_the_isr() {
 #[test]
 fn a_member_that_leaves_an_isr_below_the_minimum_is_still_waited_for() {
     let mut state = State::new(BrokerId(1), 0, LogOffsets { log_start: 0, log_end: 5, promised_end: 5 });
-    state.set_min_insync(3);
+    state.set_min_insync(MinInsync::fixed(3));
     let replicas = [1, 2, 3, 4].map(BrokerId).into();
     let epochs = [(1, 11), (2, 12)].map(registered).into();
     let assignment =
@@ -273,7 +273,7 @@ struct World {
 impl World {
     fn new() -> World {
         let mut state = leader(&[1, 2, 3]);
-        state.set_min_insync(2);
+        state.set_min_insync(MinInsync::fixed(2));
         World {
             state,
             log_end: 0,

@@ -58,7 +58,7 @@ const EXPIRY: RecordExpiry = RecordExpiry {
 
 fn filter(text: &str) -> Option<Arc<ShareFilter>> {
     let own = BTreeMap::from([("drave.share.filter".to_owned(), text.to_owned())]);
-    BrokerConfig::default().share_groups.of(Some(&own)).filter
+    BrokerConfig::default().share_groups.of(Some(&own), config::ShareDefaults::Kafka).filter
 }
 
 #[tokio::test]

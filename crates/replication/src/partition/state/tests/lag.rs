@@ -74,7 +74,7 @@ fn followers_leave_the_isr_by_silence_lag_and_relative_speed() {
 fn followers_that_the_minimum_needs_have_time_to_report_an_unreachable_leader() {
     let left_at = |followers| {
         let mut state = leader(&[1, 2, 3]);
-        state.set_min_insync(2);
+        state.set_min_insync(MinInsync::fixed(2));
         run(&mut state, followers, defaults()).map(|(now, left)| (now, left.len()))
     };
     assert_eq!(left_at([Follower::Behind(0), Follower::Silent]), Some((2000, 1)));
@@ -119,7 +119,7 @@ fn a_fetch_that_waits_at_the_leader_is_not_silence() {
 #[test]
 fn a_slower_follower_stays_if_writes_would_be_refused_without_it() {
     let mut state = leader(&[1, 2, 3]);
-    state.set_min_insync(3);
+    state.set_min_insync(MinInsync::fixed(3));
     assert_eq!(run(&mut state, [Follower::Behind(0), Follower::Behind(4000)], defaults()), None);
 }
 
@@ -134,7 +134,7 @@ fn a_slower_follower_stays_while_the_disk_of_the_leader_is_busy_too() {
 #[test]
 fn a_follower_that_has_lagged_rejoins_only_after_it_has_caught_up() {
     let mut state = leader(&[1, 2, 3]);
-    state.set_min_insync(2);
+    state.set_min_insync(MinInsync::fixed(2));
     let (now, _) = run(&mut state, [Follower::HalfSpeed; 2], defaults()).unwrap();
     let beyond = state.high_watermark() + 1;
     assert_eq!(fetch(&mut state, 2, beyond, now).isr_change, None);
@@ -173,7 +173,7 @@ fn changes_by_the_controller_have_a_reason_too() {
 fn a_leader_serves_no_follower_only_while_all_in_sync_ones_receive_nothing() {
     let after_check = |isr: &[i32], at| {
         let mut state = leader(isr);
-        state.set_min_insync(2);
+        state.set_min_insync(MinInsync::fixed(2));
         isr[1..].iter().for_each(|follower| _ = fetch(&mut state, *follower, 0, 0));
         append_to(&mut state, 10);
         let _ = state.isr_tick(time(at), defaults());

@@ -96,6 +96,8 @@ impl World {
             delayed: vec![],
             output: vec![],
         };
+        // A scenario names any higher minimum with its topic.
+        world.controller.run("stored-minimum 1");
         (1..=4).for_each(|id| world.start(BrokerId(id), true));
         world
     }

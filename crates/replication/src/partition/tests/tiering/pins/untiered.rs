@@ -20,7 +20,7 @@ impl BackedUp {
     }
 
     fn configure(&self, settings: &str, backup_copy: BackupCopy) {
-        let all = format!("internal.segment.bytes=160 retention.ms=-1 {settings}");
+        let all = format!("internal.segment.bytes=160 retention.ms=-1 min.insync.replicas=1 {settings}");
         let pairs = all.split(' ').filter_map(|pair| pair.split_once('='));
         let own = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         let topic = config::TopicConfig::resolve(&BrokerConfig::default(), &own);

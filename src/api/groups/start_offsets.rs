@@ -1,7 +1,8 @@
-//! The offsets that OffsetFetch returns to the consumer groups of a queue.
+//! The offsets that OffsetFetch returns in place of missing or invalid ones.
 //!
-//! A consumer without a valid offset applies `auto.offset.reset`, which by default skips the backlog. Its next commit
-//! would let the queue delete these records. So the group receives the offset of its first unfinished record instead.
+//! A consumer without a valid offset applies `auto.offset.reset`, which by default skips the backlog. In a queue, its
+//! next commit would let the topic delete these records. So the group receives the offset of its first unfinished
+//! record instead. Likewise, it receives the log start offset of a partition that was added while it read the topic.
 
 use crate::api::context::BrokerContext;
 use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPartition};
@@ -12,33 +13,37 @@ use host::metadata_wait::catch_up;
 /// Requests to the leaders at a time. The connections to other brokers are shared.
 pub(super) const CONCURRENT_REQUESTS: usize = 32;
 
-pub(super) async fn within_queues(
+/// Waits for the metadata if the consumer knows a topic or partition before this broker does.
+pub(super) async fn know_partitions(node: &BrokerContext, fetch: &FetchOffsets) {
+    let image = node.metadata.image();
+    let is_known = |(name, partitions): &(String, Vec<i32>)| {
+        let count = image.topics.by_name(name).map_or(0, |found| found.partition_count());
+        partitions.iter().all(|partition| *partition < count)
+    };
+    if !fetch.topics.iter().flatten().all(is_known) && catch_up(&node.metadata).await.is_ok() {
+        node.replicas.caught_up(node.metadata.image().applied.index).await;
+    }
+}
+
+pub(super) async fn within_logs(
     node: &BrokerContext,
     fetch: &FetchOffsets,
     reply: FetchOffsetsReply,
 ) -> FetchOffsetsReply {
     let mut topics = reply?;
-    let mut image = node.metadata.image();
-    let is_known = |topic: &FetchedTopic| {
-        let count = image.topics.by_name(&topic.name).map_or(0, |found| found.partition_count());
-        topic.partitions.iter().all(|offset| offset.partition < count || offset.offset >= 0)
-    };
-    // The consumer may know a new queue or partition before this broker does.
-    if !topics.iter().all(is_known) && catch_up(&node.metadata).await.is_ok() {
-        image = node.metadata.image();
-    }
+    let image = node.metadata.image();
     for FetchedTopic { name, partitions } in &mut topics {
-        let Some(topic) =
-            image.topics.by_name(name).filter(|_| image.configs.is_queue_of(name, &fetch.group))
-        else {
-            continue;
-        };
+        let Some(topic) = image.topics.by_name(name) else { continue };
+        let is_queue = image.configs.is_queue_of(name, &fetch.group);
         for offsets in partitions.chunks_mut(CONCURRENT_REQUESTS) {
             let mut checks = vec![];
             for offset in offsets {
-                if offset.error.is_none() && topic.partition(offset.partition).is_some() {
+                if (is_queue || offset.is_start)
+                    && offset.error.is_none()
+                    && topic.partition(offset.partition).is_some()
+                {
                     let at = TopicPartition { topic: topic.id, partition: offset.partition };
-                    checks.push(check(node, fetch, at, offset));
+                    checks.push(check(node, fetch, at, offset, is_queue));
                 }
             }
             join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
@@ -52,6 +57,7 @@ async fn check(
     fetch: &FetchOffsets,
     partition: TopicPartition,
     found: &mut FetchedOffset,
+    is_queue: bool,
 ) -> Result<(), ErrorCode> {
     let key = SharePartitionKey { group: fetch.group.clone(), partition };
     let epoch = found.log_epoch.filter(|_| found.offset >= 0);
@@ -64,6 +70,8 @@ async fn check(
         Err(_) if (found.offset >= 0 && found.leader_epoch.known().is_some()) || fetch.topics.is_none() => {
             found.offset
         }
+        // An added partition usually still starts at 0, and its outage must not hold up the others.
+        Err(_) if !is_queue => found.offset,
         Err(_) => return Err(ErrorCode::CoordinatorLoadInProgress),
     };
     if valid != found.offset {
