@@ -17,6 +17,7 @@ use crate::setup::{CONTROLLERS, DIR, METADATA_DIR, MIN_ISR, ONLY_CONTROLLERS, OT
 use crate::world::World;
 use cli::CommandError;
 use common::types::BrokerId;
+use config::MinInsync;
 use metadata::image::PartitionImage;
 use std::sync::Arc;
 
@@ -148,7 +149,8 @@ fn restore_voters(world: &mut World, client: &Client, brokers: Brokers) {
 /// Follows the advice of `drave status` for partitions whose replication factor was lowered since the backup.
 fn heal(world: &mut World, client: &Client) {
     let has_compared = |partition: &Arc<PartitionImage>| {
-        partition.lacks_logs(MIN_ISR) && partition.recovery.reports.len() == partition.replicas.len()
+        partition.lacks_logs(MinInsync::fixed(MIN_ISR))
+            && partition.recovery.reports.len() == partition.replicas.len()
     };
     let needs_operator = |world: &World| {
         let image = world.newest_image();

@@ -2,13 +2,17 @@
 
 use super::classic::ClassicGroup;
 use super::command::CommitOffsets;
-use super::consumer::ConsumerProtocolGroup;
+use super::consumer::{ConsumerProtocolGroup, with_ids};
+use super::fields::PartitionSet;
 use super::membership::MemberRules;
 use super::records::GroupEvent;
 use super::share::ShareProtocolGroup;
 use super::streams::StreamsProtocolGroup;
+use super::subscription;
 use super::timers::MemberTimerKind;
-use common::types::{ErrorCode, TopicPartition, Wall};
+use common::types::{ErrorCode, TopicPartition, Uuid, Wall};
+use metadata::MetadataImage;
+use std::collections::BTreeMap;
 use std::ops::Deref;
 
 /// The properties that groups of all protocols have.
@@ -81,6 +85,27 @@ impl AnyGroup {
             AnyGroup::Streams(group) => Some(&**group),
             AnyGroup::Classic(_) | AnyGroup::Share(_) => None,
         }
+    }
+
+    /// The number of partitions of each topic, by id, that the last assignment has distributed among consumers.
+    pub(super) fn assigned_counts(&self, image: &MetadataImage) -> BTreeMap<Uuid, i32> {
+        let assigned: PartitionSet = match self {
+            AnyGroup::Classic(group) if group.is_consumer() => {
+                let members = group.members.values();
+                let named = members.filter_map(|member| {
+                    subscription::assigned(&member.assignment, group.protocol.as_deref())
+                });
+                named.flat_map(|named| with_ids(&named, image)).collect()
+            }
+            AnyGroup::Consumer(group) => {
+                group.roster().target.values().flat_map(|own| own.iter().copied()).collect()
+            }
+            _ => PartitionSet::new(),
+        };
+        // The set is in order, so the highest partition of a topic comes last.
+        let mut counts = BTreeMap::new();
+        counts.extend(assigned.iter().map(|at| (at.topic, at.partition + 1)));
+        counts
     }
 
     /// Whether the group has this member with a record of its own. Classic groups have one record for all members.

@@ -63,7 +63,7 @@ pub(super) struct GroupEntry {
     /// Its entry in `GroupMachine::timers`.
     timer: Option<Mono>,
     pub(super) rebalances: RebalanceHistory,
-    /// By id, for the topics that have grown while this shard saw the group read them.
+    /// By id, for the topics that have grown while the group read them.
     pub(super) partitions_before_growth: BTreeMap<Uuid, i32>,
 }
 
@@ -489,6 +489,15 @@ impl CoordinatorMachine for GroupMachine {
             self.start_consumer_sessions(group, now);
             self.start_share_sessions(group, now);
             self.start_streams_sessions(group, now);
+        }
+        let image = (self.metadata)();
+        for entry in self.groups.values_mut() {
+            // The members have not noticed the partitions beyond their assignment yet.
+            let has_grown = |id: &Uuid, count: &mut i32| {
+                image.topics.by_id(*id).is_some_and(|topic| topic.partition_count() > *count)
+            };
+            entry.partitions_before_growth = entry.group.assigned_counts(&image);
+            entry.partitions_before_growth.retain(has_grown);
         }
         self.cleanup.begin(now, &self.config);
     }

@@ -2,7 +2,8 @@
 //! `auto.offset.reset` would by default skip its first records. So the group receives its start.
 //!
 //! Each commit passes the fact on to the next. A group that has members but no commits has it only in memory: it may
-//! never commit, and must not replay the partition at each restart for ever.
+//! never commit, and must not replay the partition at each restart for ever. A new coordinator finds the partitions
+//! that such a group has not been assigned yet.
 
 use super::offsets::GroupOffsets;
 use super::records::{GroupEvent, OffsetCommit, OffsetKey};

@@ -176,7 +176,7 @@ impl ConsumerMember {
 }
 
 /// The partitions that exist.
-pub(super) fn with_ids(partitions: &NamedPartitions, image: &MetadataImage) -> PartitionSet {
+pub(crate) fn with_ids(partitions: &NamedPartitions, image: &MetadataImage) -> PartitionSet {
     let topics = partitions.iter().filter_map(|(name, list)| Some((image.topics.by_name(name)?, list)));
     let existing = topics.flat_map(|(topic, list)| {
         let known = list.iter().filter(|partition| topic.partition(**partition).is_some());

@@ -28,6 +28,7 @@ use super::records::GroupEvent;
 use super::subscribed::{NameCounts, SubscribedTopics, count};
 use super::subscription;
 pub use assignor::Assignor;
+pub(super) use classic_members::with_ids;
 use common::types::{Mono, TopicPartition, Wall};
 use records::*;
 use rpds::RedBlackTreeMapSync;
