@@ -30,7 +30,7 @@ pub const SETTINGS: [(ConfigOwner, &str, &str, &str); 5] = [
     (ConfigOwner::Topic, ORDERS, "retention.ms", "-1"),
     (ConfigOwner::Topic, PROFILES, "max.message.bytes", "50000"),
     (ConfigOwner::Group, WORKERS, "drave.share.filter", "key!=test*"),
-    (ConfigOwner::Group, WORKERS, "share.isolation.level", "read_committed"),
+    (ConfigOwner::Group, WORKERS, "share.isolation.level", "read_uncommitted"),
 ];
 /// Each ACL has a principal of its own.
 const ACLS: [(&str, &str); 5] = [
