@@ -6,6 +6,7 @@ mod story;
 
 use crate::fixtures::admin::coordinator;
 use crate::fixtures::recordings::assert_recorded;
+use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::kafka::tool;
@@ -21,6 +22,11 @@ const PARTITIONS: i32 = 2;
 /// The number of records in each partition.
 const RECORDS: i64 = 3;
 pub const ONE_STATE_PARTITION: (&str, &str) = ("share.coordinator.state.topic.num.partitions", "1");
+/// The groups of `tests/scenarios/share_answers` that receive records.
+const READING_GROUPS: [&str; 12] = [GROUP, "g", "h", "k", "m", "n", "o", "one", "r", "s", "u", "w"];
+/// The manual's settings for the behaviour of a share group in Kafka.
+const KAFKAS_DEFAULTS: &str = "share.auto.offset.reset=latest share.isolation.level=read_uncommitted \
+    drave.share.backoff.ms=0 drave.share.breaker.ms=0";
 
 /// Requests of the member `a` and of an administrator, each with its result.
 pub const MEMBERS: &[(&str, &str)] = &[
@@ -173,6 +179,10 @@ fn results_of_others(text: &str, step: &str, name: &str) -> Vec<String> {
 #[ignore = "slow"]
 fn every_response_is_that_of_kafka() {
     let mut broker = Broker::start(&[]);
+    let user = User::of(&broker.address());
+    for group in READING_GROUPS {
+        user.drave(&format!("config set group {group} {KAFKAS_DEFAULTS}")).ok();
+    }
     answers("Drave", &broker.address(), || broker.restart());
 }
 
