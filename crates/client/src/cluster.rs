@@ -65,6 +65,8 @@ pub struct ClusterPartition {
 
 #[derive(Debug)]
 pub struct ClusterClient {
+    /// The broker that the user has named.
+    bootstrap_id: i32,
     connector: Connector,
     /// By broker id.
     open: BTreeMap<i32, ClientConnection>,
@@ -151,6 +153,7 @@ impl ClusterClient {
             client.brokers.values().find(|broker| broker.address == first.address).map(|broker| broker.id);
         let id = own.unwrap_or(id);
         client.unadvertised_bootstrap = (id == UNKNOWN).then(|| first.address.clone());
+        client.bootstrap_id = id;
         client.open.insert(id, first);
         Ok(client)
     }
@@ -159,6 +162,7 @@ impl ClusterClient {
         ClusterClient {
             connector,
             open: BTreeMap::new(),
+            bootstrap_id: UNKNOWN,
             unadvertised_bootstrap: None,
             responder: None,
             failed: None,
@@ -350,6 +354,10 @@ impl ClusterClient {
 
     /// A broker with an open connection. Opens one to the first broker that responds if there is none.
     async fn reachable_broker(&mut self) -> Result<i32, ClientError> {
+        // Another open connection may lead to a fenced broker, whose metadata is stale.
+        if self.open.contains_key(&self.bootstrap_id) {
+            return Ok(self.bootstrap_id);
+        }
         if let Some(id) = self.open.keys().next() {
             return Ok(*id);
         }
