@@ -379,7 +379,8 @@ async fn topic_deletions_unknown_at_loading_are_found_later() {
     log.records.lock().push(earlier_commit());
     let calls = AtomicUsize::new(0);
     let groups = groups_with_topics(move || match calls.fetch_add(1, Ordering::Relaxed) {
-        0 => topics(),
+        // Loading looks for added partitions, and then for deleted topics.
+        0 | 1 => topics(),
         _ => Arc::default(),
     });
     groups.elected(0, LeaderEpoch(1), log.clone());
