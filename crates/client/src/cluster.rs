@@ -559,3 +559,18 @@ fn no_leader((topic, index): &NamedPartition) -> ClientError {
         why: "it has no leader, because its replicas are offline".into(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::scripted_broker::client_of;
+
+    #[tokio::test]
+    async fn a_connection_to_a_broker_with_a_lower_id_does_not_replace_the_bootstrap_broker() {
+        let mut client = client_of(|_| None).await;
+        let other = client_of(|_| None).await.open.remove(&1).unwrap();
+        client.open.insert(0, other);
+        assert_eq!(client.reachable_broker().await.unwrap(), 1);
+        client.open.remove(&1);
+        assert_eq!(client.reachable_broker().await.unwrap(), 0);
+    }
+}
