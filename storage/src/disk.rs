@@ -36,6 +36,7 @@ pub use read_buffer::limit_huge_pages;
 pub(crate) use read_mode::check_may_block;
 pub use read_mode::{has_refused_read, may_wait, without_blocking};
 pub use real::{FILE_MODE, RealDisk};
+pub(crate) use reserve::RESERVE_FILE;
 pub use reserve::{MAX_RESERVED_WRITE, Reserve, ReservingDisk};
 pub use space::{MeasuredSpace, Space, Volume};
 pub use write_back::{DiskShare, WRITE_BACK_CHUNK, WriteBack, WriteBackReport, WritePace, WritePriority};

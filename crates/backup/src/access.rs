@@ -1,10 +1,9 @@
 //! The static settings that decide access. A restore cannot apply them, so it compares them.
 
 use config::security::{ClientAuth, ListenerSecurity};
-use config::{BrokerConfig, Listener, Overrides};
+use config::{BrokerConfig, Listener, Overrides, is_loopback};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 const PRINCIPAL_RULES: &str = "ssl.principal.mapping.rules";
 
@@ -32,7 +31,7 @@ impl AnonymousReach {
         let (host, tls) = (&listener.address.host, security.and_then(|it| it.tls.as_ref()));
         if listener.protocol.has_sasl() || tls.is_some_and(|tls| tls.client_auth == ClientAuth::Required) {
             AnonymousReach::Nowhere
-        } else if host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback()) {
+        } else if is_loopback(host) {
             AnonymousReach::Loopback
         } else {
             AnonymousReach::Network

@@ -21,6 +21,8 @@ struct PrunedTopic {
     /// The retaining backups at the last pruning.
     retaining: RetainingBackups,
     bytes: u64,
+    /// The feature level of that time has let erasures split objects.
+    could_split: bool,
 }
 
 /// The backups that may keep records of a topic, each with the offset below which they are erased.
@@ -32,7 +34,12 @@ impl PrunedTopics {
     }
 
     /// The marked topics that have to be pruned.
-    fn due(&self, marked: &BTreeSet<Uuid>, catalog: &BackupCatalog) -> BTreeMap<Uuid, RetainingBackups> {
+    fn due(
+        &self,
+        marked: &BTreeSet<Uuid>,
+        catalog: &BackupCatalog,
+        can_split: bool,
+    ) -> BTreeMap<Uuid, RetainingBackups> {
         let (mut known, mut due) = (self.0.lock(), BTreeMap::new());
         known.retain(|topic, _| marked.contains(topic));
         for &topic in marked {
@@ -42,7 +49,9 @@ impl PrunedTopics {
             // The manifests of unfinished and removed backups are unknown.
             let are_stored =
                 retaining.keys().all(|number| catalog.stage(*number) == Some(BackupStage::Stored));
-            if are_stored && (pruned.bytes == 0 || pruned.retaining != retaining) {
+            if are_stored
+                && (pruned.bytes == 0 || pruned.retaining != retaining || pruned.could_split != can_split)
+            {
                 due.insert(topic, retaining);
             }
         }
@@ -69,7 +78,8 @@ pub(super) async fn prune(services: BackupServices<'_>, store: &Arc<RemoteStore>
     let image = metadata.image();
     let catalog = image.known_backups().ok_or(TierError::Unchecked)?;
     marked.retain(|topic| !image.topics.is_kept(*topic));
-    let mut due = pruned.due(&marked, &catalog);
+    let could_split = store.allows_remainders();
+    let mut due = pruned.due(&marked, &catalog, could_split);
     let numbers = BTreeSet::from_iter(due.values().flat_map(|retaining| retaining.keys().copied()));
     let (mut kept, mut outcome) = (BTreeMap::<Uuid, BTreeSet<KeptManifest>>::new(), Ok(()));
     for number in numbers {
@@ -95,7 +105,7 @@ pub(super) async fn prune(services: BackupServices<'_>, store: &Arc<RemoteStore>
                     .0
                     .lock()
                     .entry(topic)
-                    .and_modify(|known| (known.retaining, known.bytes) = (retaining, bytes))
+                    .and_modify(|known| *known = PrunedTopic { retaining, bytes, could_split, ..*known })
             }
             Err(error) if error.is_lost_object() => outcome = Err(error),
             Err(error) => return Err(error),
@@ -115,8 +125,9 @@ mod tests {
         let (topic, mut catalog) = (Uuid::max(), BackupCatalog::default());
         let begun =
             |number, is_pinned| BackupEvent::Begun(RunningBackup { number, broker: BrokerId(1), is_pinned });
-        let is_due =
-            |pruned: &PrunedTopics, catalog: &BackupCatalog| !pruned.due(&[topic].into(), catalog).is_empty();
+        let is_due = |pruned: &PrunedTopics, catalog: &BackupCatalog| {
+            !pruned.due(&[topic].into(), catalog, true).is_empty()
+        };
         let (early, late) = (PrunedTopics::default(), PrunedTopics::default());
         catalog.apply(begun(1, false));
         assert!(is_due(&early, &catalog));

@@ -223,8 +223,8 @@ pub(super) async fn erase(cx: BackupContext<'_>, job: &Job, options: &EraseOptio
             "the records that topic {name} itself still has remain, and later backups include them"
         ));
     }
-    if before.is_some() && !(features::has_segment_remainders(&image) && live.is_some()) {
-        job.warn("a segment remains in the object store until all its records are erased".into());
+    if before.is_some() && !features::has_segment_remainders(&image) {
+        job.warn("the segment with that offset stays whole until you run `drave feature upgrade`".into());
     }
     if !is_dry_run {
         let (known, end) = (cx.catalog(), before.unwrap_or(Offset::MAX));

@@ -177,10 +177,12 @@ impl ClusterClient {
 
     /// A client of the same cluster with connections of its own, for requests in parallel.
     pub fn fork(&self) -> ClusterClient {
-        let responder = self.open.iter().next().map(|(id, connection)| (*id, connection.address.clone()));
+        let open = self.open.get_key_value(&self.bootstrap_id).or_else(|| self.open.iter().next());
+        let responder = open.map(|(id, connection)| (*id, connection.address.clone()));
         ClusterClient {
             unadvertised_bootstrap: self.unadvertised_bootstrap.clone(),
             responder: responder.or_else(|| self.responder.clone()),
+            bootstrap_id: self.bootstrap_id,
             brokers: self.brokers.clone(),
             controller: self.controller,
             cluster_id: self.cluster_id.clone(),

@@ -10,7 +10,7 @@ mod rules;
 mod tests;
 mod text;
 
-pub use mistakes::{TimingMistake, acceptable_due};
+pub use mistakes::{TimingMistake, acceptable_due, meant_time};
 pub use rules::{CheckedBatch, RecordFault, TargetRules, TimingError, TimingRules, max_encoded_size};
 
 use std::str::FromStr;

@@ -66,6 +66,7 @@ pub use layers::{Layers, Overrides};
 pub use listeners::{HostPort, Listener, SecurityProtocol};
 pub use load::{ConfigError, Loaded, load};
 pub use memory::available_memory;
+pub use network::is_loopback;
 pub use offset_reset::AutoOffsetReset;
 pub use pattern::{configured_pattern, whole_match, without_quotes};
 pub use priorities::TopicPriorities;

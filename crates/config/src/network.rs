@@ -116,7 +116,16 @@ fn listeners_for(advertised: &[Listener], is_image: bool) -> Vec<Listener> {
     listeners
 }
 
-fn is_loopback(host: &str) -> bool {
+impl crate::BrokerConfig {
+    /// Whether clients on other machines can reach this node, and may then do everything.
+    pub fn is_open_to_network(&self) -> bool {
+        let mut of_clients =
+            self.listeners.iter().filter(|it| !self.controller_listener_names.contains(&it.name));
+        self.security.authorizer.is_none() && of_clients.any(|listener| !is_loopback(&listener.address.host))
+    }
+}
+
+pub fn is_loopback(host: &str) -> bool {
     let name = host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase();
     name == "localhost"
         || name.ends_with(".localhost")

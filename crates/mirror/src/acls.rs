@@ -129,6 +129,15 @@ pub(super) async fn read_acls(source: &mut ClusterClient) -> MirrorResult<BTreeS
     Ok(acls.into_iter().filter_map(binding).collect())
 }
 
+/// Whether the source has an authorizer with ACLs, or one that hides them.
+pub(super) async fn has_acls(source: &mut ClusterClient) -> MirrorResult<bool> {
+    match source.acls().await {
+        Ok(acls) => Ok(!acls.is_empty()),
+        Err(error) if error.is_outage() => Err(error.into()),
+        Err(error) => Ok(error.code() == Some(common::types::ErrorCode::ClusterAuthorizationFailed)),
+    }
+}
+
 /// `None` for a resource or an operation that does not exist here.
 fn binding(
     Acl { target, name, is_prefix, principal, host, operation, is_denial }: Acl,

@@ -1,6 +1,6 @@
 //! Plans and creates a mirror.
 
-use super::acls::read_acls;
+use super::acls::{has_acls, read_acls};
 use super::compare::ComparisonScope;
 use super::discard::ForkedTopic;
 use super::error::MAX_NAME_BYTES;
@@ -33,6 +33,9 @@ impl Mirror {
         );
         let all = client.source_topics(None).await?;
         self.check_is_other_cluster(&client)?;
+        if self.services.broker.config.is_open_to_network() && has_acls(&mut client).await? {
+            return Err(MirrorError::WouldExpose);
+        }
         let copies = read_copies(&mut client, is_failback).await?;
         let topics = self.select_at_source(&all, &options, is_failback.then_some(&copies), &mut findings)?;
         survey(&mut client, &self.image(), &topics, &options, &mut findings).await?;

@@ -95,6 +95,11 @@ pub(crate) enum MirrorError {
     InvalidThrottle,
     #[error("this cluster would not enforce ACLs: set authorizer.class.name on all nodes")]
     NoAuthorizer,
+    #[error(
+        "the source protects its records with ACLs, but every client of this cluster could read them: set \
+         authorizer.class.name on all nodes, or bind their listeners to 127.0.0.1"
+    )]
+    WouldExpose,
     #[error("mirror {0} does not exist")]
     Unknown(String),
     #[error("mirror {0} exists: change it with drave mirror set, or choose another name")]

@@ -43,8 +43,14 @@ pub struct RemoteCompaction {
 }
 
 impl CompactionPolicy {
-    /// The dirty offsets below `limit`, if a round is due.
-    pub fn due(&self, head: &PartitionHead, limit: Offset, now: Wall) -> Option<Range<Offset>> {
+    /// The dirty offsets below `limit`, if a round is due. A forced one ignores the dirty ratio.
+    pub fn due(
+        &self,
+        head: &PartitionHead,
+        limit: Offset,
+        is_forced: bool,
+        now: Wall,
+    ) -> Option<Range<Offset>> {
         let (limits, start) = (&self.limits, head.compacted_end.max(head.log_start));
         let age = |segment: &RemoteSegment| now.unix_ms().saturating_sub(segment.newest());
         let (clean, later) =
@@ -55,7 +61,7 @@ impl CompactionPolicy {
         let [clean_bytes, dirty_bytes] =
             [clean, dirty].map(|part| part.iter().map(|segment| segment.bytes as f64).sum::<f64>());
         // The head lacks the time of the first dirty record, which follows the last clean one.
-        let is_overdue = clean.last().map_or(i64::MAX, age) > limits.max_lag_ms;
+        let is_overdue = is_forced || clean.last().map_or(i64::MAX, age) > limits.max_lag_ms;
         let is_due =
             is_overdue || dirty_bytes > limits.min_cleanable_dirty_ratio * (clean_bytes + dirty_bytes);
         let end = dirty.last().filter(|_| is_due).map(|last| last.end);

@@ -8,7 +8,7 @@ use crate::hold::HOLDS;
 use crate::manifest::{KeptManifest, ManifestId};
 use crate::object::ObjectId;
 use crate::pinned_objects::{PinnedObjects, UnusedNames};
-use crate::remainder::RemainderPointer;
+use crate::remainder::{RemainderPointer, split_erased};
 use crate::remote_log::RemoteLog;
 use crate::requests::{Retries, TimeLimit};
 use crate::store::{RemoteStore, if_found};
@@ -19,6 +19,7 @@ use common::seam::bucket::PutCondition;
 use common::types::Uuid;
 use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use storage::kafka_uuid;
 
 const DELETED: &str = "deleted";
@@ -147,10 +148,11 @@ impl RemoteStore {
     /// Deletes the objects of a marked topic that these manifests do not need, and returns the size of the others.
     /// The mark remains until a later call finds no object, in case of late uploads.
     pub async fn prune_marked_topic(
-        &self,
+        self: &Arc<Self>,
         topic: Uuid,
         kept: &BTreeSet<KeptManifest>,
     ) -> Result<u64, TierError> {
+        split_erased(self, kept).await?;
         let mut needed = BTreeMap::<String, u64>::new();
         for manifest in kept {
             needed.insert(manifest.manifest.id.name(manifest.at), manifest.manifest.len.into());
@@ -222,7 +224,6 @@ mod tests {
     use super::*;
     use common::testing::MemoryBucket;
     use config::BrokerConfig;
-    use std::sync::Arc;
 
     #[tokio::test(start_paused = true)]
     async fn a_head_is_deleted_only_with_its_topic() {

@@ -68,7 +68,7 @@ impl RemoteStore {
         self.permit.lock().allows_remainders = true;
     }
 
-    pub(crate) fn allows_remainders(&self) -> bool {
+    pub fn allows_remainders(&self) -> bool {
         self.permit.lock().allows_remainders
     }
 

@@ -8,15 +8,19 @@ use crate::cluster::partition_prefix;
 use crate::encoding::{decode, encode};
 use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
+use crate::manifest::KeptManifest;
 use crate::object::ObjectId;
 use crate::pinned_objects::UnusedNames;
 use crate::remote_log::RemoteLog;
 use crate::store::RemoteStore;
 use crate::upload::{Guard, NewObject, ObjectEnd};
+use common::metrics::TopicTraffic;
 use common::seam;
 use common::seam::bucket::PutCondition;
 use common::types::{LeaderEpoch, Offset, TopicPartition};
 use futures_util::TryStreamExt;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use storage::log::erase_below;
 use tokio::time::Instant;
 
@@ -116,6 +120,29 @@ impl RemainderPointer {
         }
         Ok(remainder)
     }
+}
+
+/// Gives each segment that an erasure splits its remainder. The manifests are all that a deleted topic has left.
+pub(crate) async fn split_erased(
+    store: &Arc<RemoteStore>,
+    kept: &BTreeSet<KeptManifest>,
+) -> Result<(), TierError> {
+    if !store.allows_remainders() || kept.iter().all(|manifest| manifest.from == 0) {
+        return Ok(());
+    }
+    // Each segment with its highest end, and the first offset that any backup needs.
+    let mut needs = BTreeMap::<_, (RemoteSegment, Offset)>::new();
+    for KeptManifest { at, manifest, from } in kept {
+        for segment in store.load_manifest(*at, manifest).await?.within(*from..Offset::MAX) {
+            let (known, start) = needs.entry((*at, segment.id)).or_insert((*segment, *from));
+            (known.end, *start) = (known.end.max(segment.end), *from.min(start));
+        }
+    }
+    for ((at, id), (segment, start)) in needs.into_iter().filter(|((_, id), (_, start))| id.start < *start) {
+        let log = RemoteLog::new(store.clone(), at, TopicTraffic::default().of(""));
+        RemainderPointer(id).advance(&log, segment, start, id.epoch, &mut UnusedNames::new()).await?;
+    }
+    Ok(())
 }
 
 /// Removes the records below `erased_end` from the head of a backup. Returns the pointer that it has followed.

@@ -88,7 +88,10 @@ pub(crate) async fn for_broker(broker: &LocalBroker, name: &str) {
 
 /// Creates a topic that a share group names for its dead letters.
 pub(crate) async fn for_dead_letters(broker: &LocalBroker, name: &str) {
-    let configs = vec![(TopicSetting::DEAD_LETTER_GROUP_ENABLE.name.to_owned(), Some("true".to_owned()))];
+    // A dead letter may be all that is left of its job.
+    let settings =
+        [(TopicSetting::DEAD_LETTER_GROUP_ENABLE.name, "true"), (TopicSetting::RETENTION_MS.name, "-1")];
+    let configs = settings.map(|(key, value)| (key.to_owned(), Some(value.to_owned()))).into();
     let topic = NewTopic { configs, ..topic_with_defaults(&broker.config, name) };
     submit(broker, vec![topic], |topic| tracing::info!("dead-letter topic {topic} created")).await;
 }

@@ -1,9 +1,13 @@
 //! Closes a log directory to the other users of the machine, who would bypass all ACLs.
 
-use super::PartitionName;
-use crate::disk::{DirEntry, Disk};
+use super::{BOOT_FILE, LIFTED_GUARD, LOCK, PartitionName, RESTORE_GUARD};
+use crate::checkpoint::MetaProperties;
+use crate::disk::{DirEntry, Disk, RESERVE_FILE};
 use std::io;
 use std::path::Path;
+
+/// The node's files without records or secrets. One that another user has formatted may stay open.
+const MARKERS: [&str; 6] = [LOCK, MetaProperties::NAME, BOOT_FILE, RESERVE_FILE, RESTORE_GUARD, LIFTED_GUARD];
 
 /// Earlier releases and Kafka leave the directory open. If it is not this user's own, closes the entries that a node
 /// creates instead.
@@ -11,15 +15,19 @@ pub fn close_to_others(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     if disk.make_private(dir)? {
         return Ok(());
     }
+    let mut outcome = Ok(());
     for DirEntry { name, .. } in disk.list(dir)? {
-        if is_of_node(&name) && !disk.make_private(&dir.join(&name))? {
-            return Err(io::Error::other(format!("{} belongs to another user", dir.join(name).display())));
+        let path = dir.join(&name);
+        if MARKERS.contains(&name.as_str()) {
+            disk.make_private(&path)?;
+        } else if holds_data(&name) && !disk.make_private(&path)? {
+            outcome = Err(io::Error::other(format!("{} belongs to another user", path.display())));
         }
     }
-    Ok(())
+    outcome
 }
 
-fn is_of_node(name: &str) -> bool {
+fn holds_data(name: &str) -> bool {
     PartitionName::parse(name).is_some() || name.starts_with("drave-") || name.ends_with("checkpoint")
 }
 
@@ -60,10 +68,10 @@ mod tests {
     fn in_a_shared_directory_only_the_entries_of_the_node_are_closed() {
         let root = tempfile::tempdir().unwrap();
         directory(root.path(), 0o1777);
-        let entries = ["orders-0", "drave-metadata", "photos"].map(|name| root.path().join(name));
+        let entries = ["orders-0", "drave-metadata", LOCK, "photos"].map(|name| root.path().join(name));
         entries.iter().for_each(|entry| directory(entry, 0o755));
         close_to_others(&RealDisk, root.path()).unwrap();
         assert_eq!(mode(root.path()), 0o1777);
-        assert_eq!(entries.map(|entry| mode(&entry)), [0o750, 0o750, 0o755]);
+        assert_eq!(entries.map(|entry| mode(&entry)), [0o750, 0o750, 0o750, 0o755]);
     }
 }

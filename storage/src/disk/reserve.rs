@@ -21,7 +21,7 @@ use super::{Disk, DiskErrorKind, File, MeasuredSpace, Open, Space, Volume, class
 use crate::forward_calls;
 use crate::sync::Mutex;
 
-const FILE: &str = "reserved-space";
+pub(crate) const RESERVE_FILE: &str = "reserved-space";
 /// The size of the reserve.
 const SIZE: u64 = 1 << 20;
 /// The reserve shrinks by this size.
@@ -126,7 +126,7 @@ impl Reserve {
 
     /// Flushes the device's write cache, with an fsync of a file that has no dirty pages. Blocks.
     pub fn flush_device(&self) {
-        let Ok(file) = self.disk.open(&self.dir.join(FILE), Open::Write) else { return };
+        let Ok(file) = self.disk.open(&self.dir.join(RESERVE_FILE), Open::Write) else { return };
         if let Some(error) = file.sync().err().filter(|error| !is_full(error)) {
             tracing::error!("{}: cannot flush the disk's write cache: {error}", self.dir.display());
             self.space.write_back().note_failed_flush();
@@ -195,7 +195,7 @@ impl Reserve {
         if bytes > STEP {
             return false;
         }
-        let shrunk = self.disk.open(&self.dir.join(FILE), Open::Write).and_then(|file| {
+        let shrunk = self.disk.open(&self.dir.join(RESERVE_FILE), Open::Write).and_then(|file| {
             let len = file.len()?;
             let rest = len.saturating_sub(STEP);
             self.space.is_reserve_low.store(rest < SIZE / 2, Ordering::Relaxed);
@@ -217,7 +217,7 @@ impl Reserve {
     /// disk again at once.
     fn try_refill(&self) -> io::Result<()> {
         let _changing = self.changing.lock();
-        let file = self.disk.open(&self.dir.join(FILE), Open::Create)?;
+        let file = self.disk.open(&self.dir.join(RESERVE_FILE), Open::Create)?;
         let len = file.len()?;
         if len == SIZE && !self.space.is_full() {
             return Ok(());

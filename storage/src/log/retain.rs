@@ -116,6 +116,12 @@ impl LogWriter {
         Ok(retained)
     }
 
+    /// Makes local retention remove the segments with records below `end` as soon as they are uploaded.
+    pub fn expire_copies_below(&mut self, end: Offset, now: Now) -> Result<(), LogError> {
+        self.expired_copies_end = end;
+        self.seal_below(end, now)
+    }
+
     /// The offset up to which local retention would remove segments if they were uploaded and synced.
     pub fn removal_due_end(&self, now: Now) -> Result<Offset, LogError> {
         let (count, awaits_sync) = self.removable(now, Offset::MAX, Offset::MAX)?;
@@ -191,7 +197,8 @@ impl LogWriter {
             if next > high_watermark.min(limit) || is_empty_last {
                 break;
             }
-            let is_needed = next > self.log_start_offset.max(damaged_end) && !too_much;
+            let is_outdated = self.config.is_tiered && segment.base_offset() < self.expired_copies_end;
+            let is_needed = next > self.log_start_offset.max(damaged_end) && !too_much && !is_outdated;
             if is_needed && !self.is_expired(nth, now)? && !self.is_expired_copy(segment, now)? {
                 break;
             }

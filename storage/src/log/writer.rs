@@ -43,6 +43,8 @@ pub struct LogWriter {
     pub(super) pending: Pending,
     pub(super) removed: Vec<Removed>,
     pub(super) deletion_times: DeletionTimes,
+    /// See [`Self::expire_copies_below`].
+    pub(super) expired_copies_end: Offset,
     /// Everything below is compacted.
     pub(super) compacted_end: Offset,
     /// See `purged`. At most the stored offset, and `None` without one.
@@ -95,6 +97,7 @@ impl LogWriter {
             pending,
             removed: Vec::new(),
             deletion_times: DeletionTimes::default(),
+            expired_copies_end: 0,
             compacted_end: 0,
             purged_end: None,
             cleaner_end: None,

@@ -95,3 +95,22 @@ fn a_mirror_does_only_what_its_creator_may_do() {
         new.refused(&format!("mirror {command}"), "Alter permission");
     }
 }
+
+#[test]
+fn protected_records_are_not_mirrored_into_an_open_cluster() {
+    let (source, mut target) = (Broker::start(&[AUTHORIZER, ADMINISTRATOR]), Broker::start(&[]));
+    let (old, new) = (User::of(&source.address()), User::of(&target.address()));
+    let create = |name| format!("mirror create {name} --from-bootstrap {} --topic {name} --yes", old.address);
+    ["topic create a", "topic create b", "topic create c"]
+        .iter()
+        .for_each(|command| _ = old.drave(command).ok());
+    target.set("advertised.listeners", &format!("PLAINTEXT://{}", new.address));
+    target.set("listeners", &format!("PLAINTEXT://{}", new.address.replace("127.0.0.1", "")));
+    target.restart();
+    new.drave(&create("a")).ok();
+    old.drave("acl add User:alice -a read -t b").ok();
+    new.refused(&create("b"), "set authorizer.class.name");
+    target.set("listeners", &format!("PLAINTEXT://{}", new.address));
+    target.restart();
+    new.drave(&create("c")).ok();
+}

@@ -196,3 +196,17 @@ fn a_restore_keeps_the_retention_and_reports_wider_access() {
     assert!(own.contains("retention.ms=2592000000"), "{own}");
     user.await_text("status", "does not enforce the stored ACLs");
 }
+
+#[test]
+fn a_restore_under_another_name_escapes_no_deny_acl() {
+    let dir = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", dir.path().display());
+    let broker = Broker::start(&[&settings(&url, "")[..], &[KEY, ALL_TOPICS, ACLS[0], ACLS[1]]].concat());
+    let user = User::of(&broker.address());
+    let deny = "acl add User:intern --deny --operation read --topic";
+    shell(&user, &format!("seq 3 | drave produce pay; drave {deny} pay; drave backup create"));
+    let restore = "backup restore --topic pay --as copy --yes";
+    user.refused(restore, "would escape the ACL Deny Read on Topic:pay");
+    user.drave(&format!("{deny} copy")).ok();
+    user.drave(restore).ok();
+}

@@ -380,6 +380,7 @@ impl Restore<'_> {
                 new.push((self.name_of(saved).to_owned(), self.own_configs(saved)));
             }
         }
+        self.check_denials()?;
         self.warn_of_wider_access();
         if let Some(credentials) = credentials {
             self.list_additions(credentials);

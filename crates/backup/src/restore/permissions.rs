@@ -7,8 +7,8 @@ use crate::contents::{SavedCredentials, TopicBackup};
 use crate::error::{BackupError, BackupResult};
 use config::schedule_target;
 use host::acls;
-use metadata::change::{AclResourceType, Operation};
-use metadata::controller::CLUSTER_NAME;
+use metadata::change::{AclBinding, AclPermission, AclResourceType, Operation};
+use metadata::controller::{AclFilter, AclPatternFilter, CLUSTER_NAME};
 use metadata::image::AclRequester;
 use std::collections::BTreeMap;
 
@@ -47,6 +47,37 @@ impl Restore<'_> {
             }
         }
         Ok(())
+    }
+
+    /// A Deny ACL is the only protection of a topic beside a wide Allow.
+    pub(super) fn check_denials(&self) -> BackupResult<()> {
+        let (Some(topic), Some(new_name)) = (&self.options.topic, &self.options.new_name) else {
+            return Ok(());
+        };
+        let image = self.metadata().image();
+        let denials = |name: &str| {
+            let filter = AclFilter {
+                resource: Some(AclResourceType::Topic),
+                pattern: AclPatternFilter::Match,
+                name: Some(name.to_owned()),
+                permission: Some(AclPermission::Deny),
+                ..AclFilter::default()
+            };
+            let hides_records =
+                |acl: &AclBinding| matches!(acl.rule.operation, Operation::Read | Operation::All);
+            Vec::from_iter(filter.select(&image).filter(hides_records))
+        };
+        let kept = denials(new_name);
+        let is_kept = |old: &AclBinding| {
+            kept.iter()
+                .any(|new| (&new.rule.principal, &new.rule.host) == (&old.rule.principal, &old.rule.host))
+        };
+        match denials(topic).into_iter().find(|acl| !is_kept(acl)) {
+            Some(acl) => {
+                Err(BackupError::EscapesDenial { new_name: new_name.clone(), acl: acls::describe(&acl) })
+            }
+            None => Ok(()),
+        }
     }
 
     pub(super) fn warn_of_wider_access(&self) {

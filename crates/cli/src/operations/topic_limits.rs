@@ -64,9 +64,17 @@ impl TopicLimits {
         self.policy.has(TopicFeature::Compaction)
     }
 
+    /// Kafka and 0.8.0, which lack this setting, delete a record at once if it arrives older than the retention.
+    fn keeps_late_records(&self) -> bool {
+        self.values.contains_key(TopicSetting::WRITE_CACHING.name)
+    }
+
     /// The value of a limit, if it is in effect.
     pub fn limit(&self, key: &str) -> Option<i64> {
         let limit = match key {
+            _ if key == TopicSetting::RETENTION_MS.name => {
+                self.policy.retention.ms.filter(|_| !self.keeps_late_records())?
+            }
             _ if key == TopicSetting::RETENTION_BYTES.name => self.policy.retention.bytes?,
             BEFORE_MAX | AFTER_MAX if self.has(TIMESTAMP_TYPE, "LogAppendTime") => return None,
             _ => self.values.get(key)?.trim().parse().ok()?,
@@ -84,6 +92,7 @@ impl TopicLimits {
         let (oldest, newest) = records.times.unwrap_or((now, now));
         let largest = records.largest_batch as i64;
         let demands = [
+            (TopicSetting::RETENTION_MS.name, now - oldest, -1),
             (TopicSetting::RETENTION_BYTES.name, records.partition_bytes as i64, -1),
             (TopicSetting::MAX_MESSAGE_BYTES.name, largest, largest),
             (BEFORE_MAX, now - oldest, i64::MAX),

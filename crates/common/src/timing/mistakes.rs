@@ -17,6 +17,11 @@ pub fn acceptable_due(due: i64) -> i64 {
     if SECONDS.contains(&due) { 0 } else { due.max(0) }
 }
 
+/// The time that a producer has meant by a timestamp, even if it has sent seconds.
+pub fn meant_time(timestamp: i64) -> i64 {
+    if SECONDS.contains(&timestamp) { timestamp * 1000 } else { timestamp }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TimingMistake {
     #[error("the header {0}, which has no effect")]
@@ -24,7 +29,7 @@ pub enum TimingMistake {
     #[error("drave.delay.ms, but no timestamp at which the delay could begin")]
     NoTimestamp,
     /// Produce refuses such a record.
-    #[error("a drave.deliver.at in 1970, which is probably in seconds")]
+    #[error("a due time in 1970, so its drave.deliver.at or its timestamp is probably in seconds")]
     Seconds,
     #[error("a drave.deliver.at beyond the year 30000, which is probably in microseconds or nanoseconds")]
     Microseconds,
@@ -38,6 +43,9 @@ impl TimingMistake {
             };
             return FOREIGN_HEADERS.iter().copied().find(is_present).map(TimingMistake::ForeignHeader);
         };
+        if name == DELAY && SECONDS.contains(&timestamp) {
+            return Some(TimingMistake::Seconds);
+        }
         if name != DELIVER_AT {
             return (name == DELAY && timestamp < 0).then_some(TimingMistake::NoTimestamp);
         }

@@ -47,8 +47,8 @@ pub enum RecordFault {
     )]
     Instant(String),
     #[error(
-        "header drave.deliver.at is between 1970 and 1973, so it is probably in seconds: use Unix epoch \
-         milliseconds, or 0 for immediate delivery"
+        "header drave.deliver.at, or the timestamp from which drave.delay.ms counts, is between 1970 and 1973, so it \
+         is probably in seconds: use Unix epoch milliseconds, or a drave.deliver.at of 0 for immediate delivery"
     )]
     Seconds,
     #[error("the record has no key, but the schedule's target topic is compacted")]

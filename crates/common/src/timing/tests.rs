@@ -34,6 +34,12 @@ fn every_spelling_of_a_duration_is_stored_in_milliseconds() {
 }
 
 #[test]
+fn a_delay_from_a_timestamp_in_seconds_is_refused() {
+    let mistake = |timestamp| TimingMistake::of(timestamp, &[(DELAY, Some(b"5000"))]);
+    assert_eq!([1_900_000_000, 1_900_000_000_000].map(mistake), [Some(TimingMistake::Seconds), None]);
+}
+
+#[test]
 fn a_due_time_in_seconds_is_refused() {
     let due = |value: &str| stored(&RULES, &[(DELIVER_AT, value)]).map(|(due, _)| due);
     for seconds in [1_000_000_000, 1_900_000_000, 100_000_000_000] {

@@ -163,8 +163,8 @@ impl TieringTask {
         let writer = self.writer.take().filter(|writer| writer.head().leader_epoch == epoch);
         self.compaction.take_if(|_| writer.is_none() || !offsets.leads);
         let tiering = self.replica.tiering();
-        if self.replica.is_compacted() {
-            tiering.backup().inspect(|backup| backup.note_erasure());
+        if self.replica.is_compacted() && tiering.backup().is_some_and(|backup| backup.note_erasure()) {
+            tiering.request_local_retention();
         }
         let outcome = if offsets.leads && !tiering.is_tiered() && tiering.backup_copy() != BackupCopy::Kept {
             self.lead_untiered(writer, epoch).await
@@ -288,12 +288,12 @@ impl TieringTask {
         UploadBasis { mark, limit, version }
     }
 
-    /// Closed segments that begin below this offset are uploaded. A backup overrides the topic's copy lag.
+    /// Closed segments that begin below this offset are uploaded. A backup or an erasure overrides the copy lag.
     async fn upload_due_end(&self, local: &Arc<LogView>) -> Offset {
         let Some(lag) = self.replica.tiering().copy_lag() else { return Offset::MAX };
         let (local, now) = (local.clone(), self.clock.now().wall);
         let due_end = seam::run_blocking(move || lag.due_end(&local.extents(), now)).await;
-        due_end.max(self.tier.backup_end())
+        due_end.max(self.tier.backup_end()).max(self.replica.tiering().compaction_goal())
     }
 
     async fn report_loss(&self, offsets: Range<Offset>) {
@@ -364,8 +364,11 @@ impl TieringTask {
         };
         let (head, now) = (writer.head().clone(), self.clock.for_expiry(self.clock.now()));
         let (epoch, sealed_end) = (head.leader_epoch, self.replica.reader().view().active_base_offset());
-        let end = sealed_end.min(self.replica.tiering().cleaner_limit());
-        let due_below = |limit: Offset| policy.due(&head, limit.min(end), now.wall);
+        let goal = self.replica.tiering().compaction_goal();
+        // After an erasure, it is the backup that waits for the round.
+        let is_forced = head.compacted_end.max(head.log_start) < goal;
+        let end = if is_forced { sealed_end } else { sealed_end.min(self.replica.tiering().cleaner_limit()) };
+        let due_below = |limit: Offset| policy.due(&head, limit.min(end), is_forced, now.wall);
         if round.is_none() && due_below(Offset::MAX).is_some() {
             let free = || self.tier.log.store.compactions.clone().try_acquire_owned().ok();
             let Some(turn) = self.turn.take().or_else(free) else {

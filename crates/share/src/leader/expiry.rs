@@ -4,7 +4,7 @@
 
 use crate::OffsetRange;
 use common::seam::DeletionHold;
-use common::timing::stored_ttl;
+use common::timing::{meant_time, stored_ttl};
 use common::types::Wall;
 use std::time::Duration;
 use storage::batch::Record;
@@ -53,5 +53,18 @@ impl RecordExpiry {
 
 /// A record without a timestamp does not expire.
 fn has_expired(timestamp: i64, time_to_live: Duration, now: Wall) -> bool {
-    timestamp >= 0 && timestamp <= now.minus(time_to_live).unix_ms()
+    timestamp >= 0 && meant_time(timestamp) <= now.minus(time_to_live).unix_ms()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_timestamp_in_seconds_expires_at_the_time_that_it_means() {
+        let now = Wall::from_unix_ms(1_800_000_000_000);
+        let expired =
+            [1_799_999_941, 1_799_999_940].map(|sent| has_expired(sent, Duration::from_mins(1), now));
+        assert_eq!(expired, [false, true]);
+    }
 }

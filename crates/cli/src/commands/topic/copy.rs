@@ -11,7 +11,7 @@ use crate::operations::schemas::decoder::RecordDecoder;
 use crate::operations::search::SearchArgs;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topic_identity::TopicIdentity;
-use crate::operations::topic_limits::TopicLimits;
+use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
 use crate::terminal::arguments::codec;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
@@ -23,7 +23,7 @@ use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition, partition_of};
 use common::timing::max_encoded_size;
 use common::types::counted;
-use config::QUEUE_GROUPS;
+use config::{QUEUE_GROUPS, TopicSetting};
 use settings::{SourceSettings, TargetCheck};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -134,6 +134,13 @@ impl CopyArgs {
         writer.progress.end()?;
         self.search.filter.warn_of_misses();
         outcome?;
+        let needed = writer.limits.needed(&writer.extent);
+        if needed.contains_key(TopicSetting::RETENTION_MS.name) {
+            warn(&format!(
+                "retention will delete the oldest copied records; to keep them: {}",
+                set_command(&self.to, &needed)
+            ));
+        }
         Ok(tell(&format!("records copied: {}", writer.written))?)
     }
 
@@ -233,6 +240,7 @@ struct TopicWriter {
     acknowledged: BTreeMap<(i32, usize), i64>,
     identity: TopicIdentity,
     limits: TopicLimits,
+    extent: RecordExtent,
 }
 
 struct TargetPartition {
@@ -269,6 +277,7 @@ impl TopicWriter {
             is_writing: false,
             warns_of_schema_ids: false,
             acknowledged: BTreeMap::new(),
+            extent: RecordExtent::default(),
         })
     }
 
@@ -311,6 +320,7 @@ impl TopicWriter {
             }
             batch.push(record);
             *bytes += size;
+            self.extent.add_time(record.timestamp);
         }
         for (at, (batch, _)) in open {
             self.send(at, &batch).await?;

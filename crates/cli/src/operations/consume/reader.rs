@@ -310,7 +310,7 @@ impl Consumption<'_> {
         }
     }
 
-    /// A partition that was added while the group was stopped has no committed offset, so `--from` applies to it.
+    /// `--from` applies to a partition without a committed offset, although the group has read others of its topic.
     fn report_uncommitted(&self, committed: &BTreeMap<NamedPartition, i64>) {
         let topics: BTreeSet<_> = committed.keys().map(|(topic, _)| topic).collect();
         for (place @ (topic, index), position) in &self.positions {

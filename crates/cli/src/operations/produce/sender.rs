@@ -201,7 +201,7 @@ impl<'a> LineProducer<'a> {
         }));
     }
 
-    /// Refuses exported records that the topic would delete for their volume, or reject for their timestamps.
+    /// Refuses exported records that the topic would delete or reject because of their age or volume.
     fn check_import(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
         let mut extent = RecordExtent::default();
         for (line, record) in records {

@@ -131,17 +131,18 @@ impl<'a> ReplicaBackup<'a> {
         is_valid.then_some((cut.number, cut.stable_end))
     }
 
-    /// Makes a round of compaction due if the topic has a new erasure.
-    pub(crate) fn note_erasure(&self) {
-        let Some(through) = self.tier.log.last_erased_backup() else { return };
+    /// Makes a round of compaction due if the topic has a new erasure. Returns whether it has one.
+    pub(crate) fn note_erasure(&self) -> bool {
+        let Some(through) = self.tier.log.last_erased_backup() else { return false };
         let (end, mut state) = (self.replica.published.current().last_stable, self.state.lock());
-        if state.erasure.is_none_or(|known| known.through < through) {
+        let is_new = state.erasure.is_none_or(|known| known.through < through);
+        if is_new {
             state.erasure = Some(CompactionGoal { through, end, since: Instant::now() });
         }
+        is_new
     }
 
-    /// The log is to be compacted up to this offset, regardless of its dirty ratio.
-    pub(crate) fn compaction_goal(&self) -> Offset {
+    pub(super) fn compaction_goal(&self) -> Offset {
         self.state.lock().erasure.map_or(0, |goal| goal.end)
     }
 

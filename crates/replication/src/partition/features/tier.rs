@@ -183,6 +183,11 @@ impl<'a> ReplicaTiering<'a> {
         self.backup().and_then(|backup| backup.cleaner_limit()).map_or(Offset::MAX, |(_, limit)| limit)
     }
 
+    /// After an erasure, the log is to be compacted up to this offset, regardless of its dirty ratio.
+    pub(in crate::partition) fn compaction_goal(&self) -> Offset {
+        self.backup().map_or(0, |backup| backup.compaction_goal())
+    }
+
     pub(in crate::partition) fn copy_lag(&self) -> Option<CopyLag> {
         self.replica.settings.load().tier.as_ref()?.copy_lag
     }

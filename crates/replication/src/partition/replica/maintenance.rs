@@ -267,7 +267,7 @@ impl Replica {
             return Ok(None);
         };
         let config = &settings.compaction;
-        let goal = self.tiering().backup().map_or(0, |backup| backup.compaction_goal());
+        let goal = self.tiering().compaction_goal();
         let sealed = inner.log.seal_copied_batches(now).and_then(|()| inner.log.seal_below(goal, now));
         if let Err(error) = sealed.and_then(|()| inner.log.seal_older_than(config.max_lag_ms, now)) {
             self.storage_error(&mut inner, &error);

@@ -43,7 +43,8 @@ impl TieringTask {
         }
         let added = self.upload_unsealed(writer.head(), local).await?;
         let end = added.map_or(writer.head().end(), |added| added.end);
-        match unanswered.filter(|(_, goal)| end >= *goal || !self.replica.tiering().uploads()) {
+        let is_ready = |goal| end >= goal && !self.awaits_compaction(writer.head());
+        match unanswered.filter(|(_, goal)| is_ready(*goal) || !self.replica.tiering().uploads()) {
             Some((request, _)) => self.answer_pin(writer, added, request).await,
             None if added.is_some() => writer.update(added, &*self.led_log(epoch)?).await,
             None => Ok(writer),
@@ -193,9 +194,14 @@ impl TieringTask {
         }
     }
 
-    /// Whether an upload would bring erased values back into the store.
+    /// Whether a manifest would bring erased values back into the backups.
     fn awaits_compaction(&self, head: &PartitionHead) -> bool {
-        let Some(compacted_end) = self.replica.compacted_end() else { return false };
+        let compacted_end = match self.replica.compacted_end() {
+            None => return false,
+            Some(_) if self.replica.tiering().stays_on_disk() => return false,
+            Some(_) if self.replica.tiering().is_tiered() => head.compacted_end,
+            Some(local) => local,
+        };
         self.table.cleaner_config().borrow().enabled
             && self
                 .replica

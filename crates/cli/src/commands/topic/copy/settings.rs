@@ -146,6 +146,7 @@ impl TargetCheck<'_> {
     pub fn new<'a>(source: &TopicLimits, writer: &'a TopicWriter) -> Option<TargetCheck<'a>> {
         let target = &writer.limits;
         let mut stricter = vec![
+            TopicSetting::RETENTION_MS.name,
             TopicSetting::RETENTION_BYTES.name,
             TopicSetting::MAX_MESSAGE_BYTES.name,
             BEFORE_MAX,

@@ -340,6 +340,13 @@ impl Replica {
         if self.check_guards(&inner, LogDeletion::in_any_epoch(DeletionReason::RetentionTime)).is_err() {
             return Ok(Retained { log_start_offset: old_start, ..Retained::default() });
         }
+        // Only the store is compacted, so the disk keeps the values that an erasure is to remove.
+        if self.tiering().remote_compaction().is_some()
+            && !self.tiering().stays_on_disk()
+            && let Err(error) = inner.log.expire_copies_below(self.tiering().compaction_goal(), now)
+        {
+            self.storage_error(&mut inner, &error);
+        }
         let may_wait = || self.tiering().is_tiered() || !self.dir().space().is_low();
         let reserved = self.tiering().reserved_from().filter(|_| may_wait());
         let removable_end = inner.state.high_watermark().min(reserved.unwrap_or(Offset::MAX));

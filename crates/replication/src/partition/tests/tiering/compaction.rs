@@ -243,7 +243,7 @@ async fn a_log_that_an_earlier_release_has_compacted_gets_one_more_round() {
     leader.put((1, Some(1)), None);
     leader.compact_remotely().await;
     let policy = leader.replica.tiering().remote_compaction().unwrap();
-    let due = |head: &PartitionHead| policy.due(head, Offset::MAX, NOW.wall);
+    let due = |head: &PartitionHead| policy.due(head, Offset::MAX, false, NOW.wall);
     let own = head(&bucket);
     // The fields that earlier releases write.
     let earlier = PartitionHead::decode(&tiered::StoredFields::encode(1, &own)).unwrap();

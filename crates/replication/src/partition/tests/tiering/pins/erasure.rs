@@ -34,6 +34,10 @@ impl BackedUp {
     /// The letters that any object has after the deletion delay.
     async fn stored_letters(&mut self) -> String {
         self.sweep().await;
+        self.letters_in_store()
+    }
+
+    fn letters_in_store(&self) -> String {
         let all = Vec::from_iter(self.bucket.objects().into_values()).concat();
         ('a'..='z').filter(|letter| String::from_utf8_lossy(&all).contains(&format!("<{letter}>"))).collect()
     }
@@ -208,13 +212,35 @@ async fn no_fault_of_the_store_costs_the_rest_of_an_erased_backup() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_deleted_topic_keeps_the_remainder_for_its_backup() {
+async fn a_deleted_topic_keeps_only_the_remainder_for_its_backup() {
     let (mut cluster, manifest) = BackedUp::with_split_object().await;
-    cluster.log().store.allow_remainders();
-    cluster.erase(1, 3);
-    cluster.back_up(2).await;
-    cluster.sweep().await;
-    let kept = KeptManifest { from: 3, ..cluster.kept(manifest) };
-    cluster.log().store.prune_marked_topic(kept.at.topic, &[kept].into()).await.unwrap();
-    assert_eq!(cluster.restored(1, manifest, RestoreExtent::OwnObjects).await, "def");
+    let store = cluster.log().store.clone();
+    for (before, rest) in [(3, "abcdef"), (3, "def"), (3, "def"), (5, "f")] {
+        cluster.erase(1, before);
+        let kept = KeptManifest { from: before, ..cluster.kept(manifest) };
+        store.prune_marked_topic(kept.at.topic, &[kept].into()).await.unwrap();
+        assert_eq!(cluster.letters_in_store(), rest);
+        assert_eq!(
+            cluster.restored(1, manifest, RestoreExtent::OwnObjects).await,
+            "abcdef"[before as usize..]
+        );
+        store.allow_remainders();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_erasure_removes_the_deleted_values_of_a_tiered_log_from_the_disk_and_the_next_backup() {
+    let tiered = "remote.storage.enable=true cleanup.policy=compact min.cleanable.dirty.ratio=1";
+    let mut cluster = BackedUp::untiered(&format!("{tiered} {LARGE}")).await;
+    (0..20).for_each(|key| cluster.leader.put((key, Some(1)), None));
+    cluster.back_up(1).await;
+    cluster.leader.put((0, None), None);
+    cluster.erase(1, Offset::MAX);
+    assert!(!cluster.try_back_up(2, 100).await);
+    assert_eq!(cluster.leader.tier().await, Ok(21));
+    cluster.leader.steps(5).await;
+    let request = PinRequest { number: 2, repairs: false, epoch: LeaderEpoch(0) };
+    let manifest = cluster.leader.replica.request_pin(request, 21).unwrap().unwrap().manifest;
+    let entries = cluster.entries(manifest).await;
+    assert_eq!((entries.len(), entries.contains(&(0, Some(1)))), (20, false));
 }

@@ -42,7 +42,7 @@ impl BackedUp {
     }
 
     /// Gives the leader the time of so many requests for a backup. Returns whether it has pinned its log.
-    async fn try_back_up(&mut self, number: u64, requests: u32) -> bool {
+    pub(super) async fn try_back_up(&mut self, number: u64, requests: u32) -> bool {
         self.begin(number);
         let replica = self.leader.replica.clone();
         let offsets = replica.published_offsets();
@@ -77,7 +77,7 @@ impl BackedUp {
         }
     }
 
-    async fn entries(&self, manifest: ManifestRef) -> Vec<Entry> {
+    pub(super) async fn entries(&self, manifest: ManifestRef) -> Vec<Entry> {
         let (log, mut found) = (self.log(), vec![]);
         for segment in self.saved(manifest).await.segments {
             for batch in log.download(segment).await.unwrap().try_concat().await.unwrap() {
