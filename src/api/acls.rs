@@ -15,16 +15,18 @@ use kafka_protocol::messages::delete_acls_response::{DeleteAclsFilterResult, Del
 use kafka_protocol::messages::describe_acls_response::{AclDescription, DescribeAclsResource};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
+use metadata::MetadataImage;
 use metadata::change::{
-    AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
+    AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Change, Operation,
 };
 use metadata::controller::{AclFilter, AclPatternFilter, ApiError, Command, CreateAcls, DeleteAcls};
 use std::collections::BTreeMap;
-use transport::wire::text;
+use transport::wire::{tagged, text};
 
 /// The numbers that stand for any value in a filter.
 const ANY: i8 = 1;
 const MATCH: i8 = 2;
+const TAGGED_FIELDS_SINCE: i16 = 2;
 
 /// The numbers of an operation and of a resource type, and the names of resources.
 pub(super) type AccessQuery = (i8, i8, Vec<String>);
@@ -165,11 +167,13 @@ impl Api<Node> for DeleteAclsRequest {
         };
         let filters: Vec<AclFilter> =
             read.iter().filter_map(|filter| filter.as_ref().ok().cloned()).collect();
+        let before = cx.node.metadata.image();
         let answers = if filters.is_empty() {
             Ok(vec![])
         } else {
             submit(&cx, DeleteAcls { filters }).await.map_err(ApiError::from)
         };
+        let stopped = stopped_copies(&cx, &before, answers.iter().flatten().flatten());
         let mut answers = answers.map(Vec::into_iter);
         let mut next_answer = || match &mut answers {
             Ok(answers) => Ok(answers.next().unwrap_or_default()),
@@ -177,8 +181,28 @@ impl Api<Node> for DeleteAclsRequest {
         };
         let deleted = read.into_iter().map(|filter| filter.and_then(|_| next_answer()));
         let results = deleted.map(deletion_result).collect();
-        Ok(ApiReply::Now(DeleteAclsResponse::default().with_filter_results(results)))
+        let mut response = DeleteAclsResponse::default().with_filter_results(results);
+        if !stopped.is_empty() && cx.version() >= TAGGED_FIELDS_SINCE {
+            response.unknown_tagged_fields.insert(tagged::STOPPED_COPIES, stopped.join("\n").into());
+        }
+        Ok(ApiReply::Now(response))
     }
+}
+
+/// Also logs them, because Kafka's tools show none.
+fn stopped_copies<'a>(
+    cx: &Context<Node>,
+    before: &MetadataImage,
+    deleted: impl Iterator<Item = &'a AclBinding>,
+) -> Vec<String> {
+    let (mut after, removals) = (before.clone(), Vec::from_iter(deleted.cloned().map(Change::AclRemoved)));
+    if removals.is_empty() || after.apply_all(&removals).is_err() {
+        return vec![];
+    }
+    let stopped = host::copy_permission::stopped_copies(&cx.node.config, before, &after);
+    let stopped = Vec::from_iter(stopped.iter().map(|line| line.replace(char::is_control, " ")));
+    stopped.iter().for_each(|line| tracing::warn!("after the deletion of ACLs, {line}"));
+    stopped
 }
 
 fn deletion_result(deleted: Result<Vec<AclBinding>, ApiError>) -> DeleteAclsFilterResult {

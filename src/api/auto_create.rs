@@ -5,17 +5,21 @@ use super::authorizer::Resource;
 use super::context::Context;
 use crate::services::topics::auto_create::{internal_topic, submit, topic_with_defaults};
 use common::audit::{AuditEvent, AuditOutcome};
+use common::types::ErrorCode;
 use kafka_protocol::messages::TopicName;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::{NewTopic, is_reserved, topic_name_error};
-use std::collections::HashSet;
+use std::collections::HashMap;
 
-/// Creates those of the named topics that do not exist, if `auto.create.topics.enable` is set. Returns the names for
-/// which the client lacks the right. The caller reports another topic that cannot be created as unknown.
-pub(super) async fn missing(cx: &Context, names: impl Iterator<Item = &TopicName>) -> HashSet<TopicName> {
+/// Creates those of the named topics that do not exist, if `auto.create.topics.enable` is set. Returns the names
+/// that the client may not use, with their errors. The caller reports other topics that cannot be created as unknown.
+pub(super) async fn missing(
+    cx: &Context,
+    names: impl Iterator<Item = &TopicName>,
+) -> HashMap<TopicName, ErrorCode> {
     if !cx.node.config.topics.auto_create {
-        return HashSet::new();
+        return HashMap::new();
     }
     let image = cx.image();
     let may_create = |name: &&TopicName| {
@@ -28,8 +32,13 @@ pub(super) async fn missing(cx: &Context, names: impl Iterator<Item = &TopicName
         internal_topic(&cx.node.services.broker, &image, name)
             .unwrap_or_else(|| topic_with_defaults(&cx.node.config, name))
     };
+    // The controller refuses these too, and the broker logs its reason.
+    let taken = permitted.iter().filter(|name| image.configs.is_name_of_queue_group(name));
+    let mut refused =
+        HashMap::from_iter(taken.map(|name| ((*name).clone(), ErrorCode::InvalidTopicException)));
+    refused.extend(denied.into_iter().map(|name| (name.clone(), ErrorCode::TopicAuthorizationFailed)));
     create(cx, permitted.into_iter().map(topic).collect()).await;
-    denied.into_iter().cloned().collect()
+    refused
 }
 
 /// Whether the topic does not exist, could be created, and is one that the client may describe.

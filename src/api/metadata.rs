@@ -17,7 +17,7 @@ use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::topic_name_error;
 use metadata::image::{BrokerRegistration, PartitionImage, ReplicaPlacement, TopicImage};
-use std::collections::HashSet;
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -44,7 +44,7 @@ impl Api for MetadataRequest {
             Some(topics) if may_create => {
                 auto_create::missing(&cx, topics.iter().filter_map(|topic| topic.name.as_ref())).await
             }
-            _ => HashSet::new(),
+            _ => HashMap::new(),
         };
         leaders_elected(&cx, requested.as_deref()).await;
         let image = cx.image();
@@ -175,18 +175,17 @@ fn requested_topic(
     image: &MetadataImage,
     requested: &MetadataRequestTopic,
     lost: &[BrokerId],
-    uncreatable: &HashSet<TopicName>,
+    uncreatable: &HashMap<TopicName, ErrorCode>,
 ) -> MetadataResponseTopic {
     let key = key(requested);
     let is_invalid = |name: &TopicName| topic_name_error(name).is_some();
-    let is_uncreatable = requested.name.as_ref().is_some_and(|name| uncreatable.contains(name));
+    let refusal = requested.name.as_ref().and_then(|name| uncreatable.get(name)).copied();
     match cx.topic(image, &key, Operation::Describe) {
         Ok(topic) => topic_response(image, topic, lost),
         Err(_) if matches!(&key, TopicKey::Name(name) if is_invalid(name)) => {
             refused_topic(requested, ErrorCode::InvalidTopicException)
         }
-        Err(_) if is_uncreatable => refused_topic(requested, ErrorCode::TopicAuthorizationFailed),
-        Err(code) => refused_topic(requested, code),
+        Err(code) => refused_topic(requested, refusal.unwrap_or(code)),
     }
 }
 

@@ -33,6 +33,7 @@ mod private_calls;
 pub(crate) mod problems;
 mod produce;
 mod producers;
+mod queues;
 mod quorum;
 mod quotas;
 mod reassignments;

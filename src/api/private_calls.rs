@@ -10,7 +10,7 @@ use super::reports::{NodeIdRequest, ReportName};
 use super::share::leases;
 use super::sqs_secrets::{self, SqsSecretRequest};
 use super::{
-    ApiReply, activity, backup, balancer, clients, integrity, mirrors, reports, schemas, transactions,
+    ApiReply, activity, backup, balancer, clients, integrity, mirrors, queues, reports, schemas, transactions,
 };
 use crate::services::activity::report::{ActivityQuery, ActivityReport};
 use crate::services::balancer::{BrokerLoad, LOAD_CALL, LoadRequest};
@@ -33,6 +33,7 @@ use schema::registry::{RegistryRequest, RegistryResponse};
 use transport::wire::backup::BackupRequest;
 use transport::wire::integrity::{IntegrityRequest, IntegrityResponse};
 use transport::wire::leases::{LeaseRequest, LeaseResponse};
+use transport::wire::queues::QueueRequest;
 use transport::wire::tagged;
 
 const KIB: usize = 1 << 10;
@@ -138,6 +139,8 @@ private_calls! {
     // A hold waits for markers, which can follow on the same connection.
     BACKUP_INSTANT: InstantStep => Encoded, broker(backup::perform_for_instant), Pipelined, NoEvent,
         Some(ClusterAction), max UNLIMITED, as INSTANT_CALL;
+    QUEUE: QueueRequest => (), broker(queues::serve), Alone, Handler,
+        None, max 256 * KIB, since 11;
 }
 
 /// One row of the table of private calls.

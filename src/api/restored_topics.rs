@@ -5,15 +5,17 @@ use super::configs;
 use super::context::Context;
 use super::limits::MutationQuota;
 use super::metadata::topic_name;
+use super::queues::saved_queue;
 use super::topics::{created, failed};
 use bytes::Bytes;
 use common::types::{ErrorCode, Uuid};
+use host::configs::overrides;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::{RestoreTopics, TopicToRestore};
-use metadata::image::RestorableTopic;
+use metadata::image::{AclRequester, AclVerdict, ConfigResource, RestorableTopic};
 use std::sync::Arc;
 use transport::wire::tagged;
 
@@ -32,11 +34,15 @@ pub(super) async fn restore_topics(
     let image = cx.image();
     let wanted = topics.iter().map(wanted);
     let (permitted, denied): (Vec<_>, Vec<_>) = wanted.partition(|topic| may_restore(cx, &image, topic));
+    let requested = permitted.len();
+    let parts = Vec::from_iter(permitted.iter().flat_map(|queue| deleted_parts(cx, &image, queue)));
     let partitions = |topic: &TopicToRestore| partition_count(&image, topic);
     let (permitted, throttled) = quota.admit(permitted, partitions);
+    // In the same command, so that no sender finds the queue without its delay topic, and creates another one.
+    let parts = parts.into_iter().filter(|_| permitted.len() == requested);
+    let topics = permitted.iter().cloned().chain(parts).collect();
     let refused = |topic: &TopicToRestore, code: ErrorCode| failed(&topic_name(&topic.name), code);
-    let mut results: Vec<_> = match cx.node.metadata.submit(RestoreTopics { topics: permitted.clone() }).await
-    {
+    let mut results: Vec<_> = match cx.node.metadata.submit(RestoreTopics { topics }).await {
         Ok(outcomes) => {
             let restored = permitted.iter().zip(outcomes).map(|(topic, (name, outcome))| {
                 let is_restored = outcome.is_ok();
@@ -45,7 +51,7 @@ pub(super) async fn restore_topics(
                     quota.put_back(partitions(topic));
                     return result;
                 }
-                result.with_unknown_tagged_field(tagged::RESTORE, Bytes::new())
+                result.with_unknown_tagged_field(tagged::RESTORE, saved_field(cx, &name))
             });
             restored.collect()
         }
@@ -78,6 +84,32 @@ fn deleted<'a>(
     image.topics.restorable().filter(move |found| found.topic.name == topic.name && has_id(found.topic.id))
 }
 
+/// The topics that were deleted with a queue. The client learns from their ids whether they are back.
+fn deleted_parts(cx: &Context, image: &MetadataImage, queue: &TopicToRestore) -> Vec<TopicToRestore> {
+    let is_free = queue.replaces || image.topics.by_name(&queue.name).is_none();
+    let [meant] = Vec::from_iter(deleted(image, queue).filter(|_| is_free))[..] else { return vec![] };
+    let parts = saved_queue(&meant.configs).into_iter().flat_map(|saved| saved.parts);
+    let parts = parts.map(|(name, id)| TopicToRestore { name, id: Some(id), replaces: false });
+    parts.filter(|part| deleted(image, part).next().is_some() && may_restore(cx, image, part)).collect()
+}
+
+/// The progress of the queue's group, which the client sets, and the names of its parts.
+fn saved_field(cx: &Context, queue: &str) -> Bytes {
+    let Some(mut saved) = saved_queue(&overrides(&cx.image(), &ConfigResource::topic(queue))) else {
+        return Bytes::new();
+    };
+    saved.group.iter_mut().for_each(|group| group.settings.clear());
+    serde_json::json!(saved).to_string().into()
+}
+
+/// Whether a deleted topic belongs to queues that the client may create.
+fn is_own_part(cx: &Context, image: &MetadataImage, deleted: &RestorableTopic) -> bool {
+    let (principal, operation) = (cx.peer.principal(), Operation::Create);
+    let verdict = cx.node.refusal(image, &cx.peer, operation, Resource::Topic(&deleted.topic.name));
+    let requester = AclRequester { principal: &principal, host: cx.peer.host(), operation };
+    verdict != Some(AclVerdict::Denied) && host::queue_rights::on_part(image, requester, &deleted.configs)
+}
+
 /// The client may create a topic with this name and these settings, and delete the one that is replaced.
 fn may_restore(cx: &Context, image: &MetadataImage, topic: &TopicToRestore) -> bool {
     let may = |operation| {
@@ -88,9 +120,10 @@ fn may_restore(cx: &Context, image: &MetadataImage, topic: &TopicToRestore) -> b
         let values = deleted.configs.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())));
         configs::authorize_target(cx, &topic.name, values).is_ok()
     };
-    may(Operation::Create)
+    let meant = Vec::from_iter(deleted(image, topic));
+    let is_part = !meant.is_empty() && meant.iter().all(|deleted| is_own_part(cx, image, deleted));
+    (is_part || may(Operation::Create) && meant.into_iter().all(may_deliver))
         && (!topic.replaces || may(Operation::Delete))
-        && deleted(image, topic).all(may_deliver)
 }
 
 fn partition_count(image: &MetadataImage, topic: &TopicToRestore) -> usize {

@@ -9,7 +9,7 @@ use super::limits::MutationQuota;
 use super::metadata::{requested_brokers, topic_name};
 use super::reply::message;
 use super::restored_topics::{asks_for_restore, restore_topics};
-use super::{Api, ApiReply, Handled, configs};
+use super::{Api, ApiReply, Handled, configs, queues};
 use common::types::ErrorCode;
 use config::Overrides;
 use kafka_protocol::messages::create_partitions_request::CreatePartitionsTopic;
@@ -23,10 +23,11 @@ use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::{
-    ApiError, CreatePartitions, CreateTopics, CreatedTopic, DeleteKeepingBackups, DeleteTopics, DeletedTopic,
-    NewPartitions, NewTopic, TopicRef,
+    ApiError, CreatePartitions, CreateQueueParts, CreateTopics, CreatedTopic, DeleteKeepingBackups,
+    DeleteTopics, DeletedTopic, NewPartitions, NewTopic, TopicRef,
 };
 use metadata::image::ConfigResource;
+use metadata::queue_records::PartOwner;
 use std::collections::HashMap;
 use transport::wire::tagged;
 
@@ -58,29 +59,28 @@ pub(super) async fn create_topics(
     quota: &MutationQuota,
     validate_only: bool,
 ) -> Vec<CreatableTopicResult> {
-    let (mut permitted, mut denied) = (vec![], vec![]);
-    for topic in topics {
-        match creation_refusal(cx, &topic) {
-            Some(refusal) => denied.push(refusal),
-            None => permitted.push(topic),
-        }
-    }
+    let PermittedTopics { permitted, owners, denied } = PermittedTopics::of(cx, topics);
     let default_partitions = cx.node.config.topics.partitions;
-    let new_partitions = |topic: &CreatableTopic| match topic.num_partitions {
+    let new_partitions = |topic: &NewTopic| match topic.partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
         ..0 => default_partitions as usize,
         given => given as usize,
     };
-    let (permitted, throttled) = quota.admit(permitted, new_partitions);
-    let throttled = throttled.iter().map(|topic| failed(&topic.name, ErrorCode::ThrottlingQuotaExceeded));
+    let (topics, throttled) = quota.admit(permitted, new_partitions);
+    let throttled =
+        throttled.iter().map(|it| failed(&topic_name(&it.name), ErrorCode::ThrottlingQuotaExceeded));
     let counted: HashMap<String, usize> =
-        permitted.iter().map(|topic| (topic.name.to_string(), new_partitions(topic))).collect();
-    let names: Vec<TopicName> = permitted.iter().map(|topic| topic.name.clone()).collect();
-    let topics: Vec<NewTopic> = permitted.into_iter().map(new_topic).collect();
+        topics.iter().map(|topic| (topic.name.clone(), new_partitions(topic))).collect();
+    let names: Vec<TopicName> = topics.iter().map(|topic| topic_name(&topic.name)).collect();
     let overrides: HashMap<String, Overrides> =
         topics.iter().map(|topic| (topic.name.clone(), topic.overrides())).collect();
-    let command = CreateTopics { topics, validate_only, requester: Some(configs::requester(cx)) };
-    let mut results: Vec<_> = match cx.node.metadata.submit(command).await {
+    let create = CreateTopics { topics, validate_only, requester: Some(configs::requester(cx)) };
+    let outcomes = if owners.is_empty() {
+        cx.node.metadata.submit(create).await
+    } else {
+        cx.node.metadata.submit(CreateQueueParts { create, owners }).await
+    };
+    let mut results: Vec<_> = match outcomes {
         Ok(outcomes) => {
             let topics = outcomes.into_iter().map(|(name, outcome)| {
                 if outcome.is_err() {
@@ -103,6 +103,37 @@ pub(super) async fn create_topics(
     results
 }
 
+#[derive(Default)]
+struct PermittedTopics {
+    permitted: Vec<NewTopic>,
+    /// For those among them that belong to a queue, and need no permissions of their own.
+    owners: Vec<(String, PartOwner)>,
+    denied: Vec<CreatableTopicResult>,
+}
+
+impl PermittedTopics {
+    fn of(cx: &Context, topics: Vec<CreatableTopic>) -> PermittedTopics {
+        let (image, mut found) = (cx.image(), PermittedTopics::default());
+        for topic in topics {
+            let owner = queues::claimed_owner(cx, &image, &topic.name, &topic.unknown_tagged_fields);
+            let refusal = match &owner {
+                None => creation_refusal(cx, &topic),
+                Some(owner) if owner.group.is_some() => target_refusal(cx, &topic),
+                Some(_) => None,
+            };
+            if let Some(refusal) = refusal {
+                found.denied.push(refusal);
+                continue;
+            }
+            let delayed = owner.as_ref().filter(|owner| owner.group.is_none());
+            let delay = delayed.and_then(|owner| queues::delay_topic(cx, &image, &owner.queue));
+            found.owners.extend(owner.map(|owner| (topic.name.to_string(), owner)));
+            found.permitted.push(delay.unwrap_or_else(|| new_topic(topic)));
+        }
+        found
+    }
+}
+
 /// The result for a topic that the client may not create.
 fn creation_refusal(cx: &Context, topic: &CreatableTopic) -> Option<CreatableTopicResult> {
     let image = cx.image();
@@ -111,6 +142,10 @@ fn creation_refusal(cx: &Context, topic: &CreatableTopic) -> Option<CreatableTop
     {
         return Some(failed(&topic.name, ErrorCode::TopicAuthorizationFailed));
     }
+    target_refusal(cx, topic)
+}
+
+fn target_refusal(cx: &Context, topic: &CreatableTopic) -> Option<CreatableTopicResult> {
     let values = topic.configs.iter().map(|config| (config.name.as_str(), config.value.as_deref()));
     let (code, message) = configs::authorize_target(cx, &topic.name, values).err()?;
     Some(failed(&topic.name, code).with_error_message(Some(StrBytes::from_string(message))))

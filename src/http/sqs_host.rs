@@ -126,10 +126,6 @@ impl SqsUser for UserConnection {
         may(self, Operation::Describe, Resource::Group(group))
     }
 
-    fn may_configure(&self, topic: &str) -> bool {
-        may(self, Operation::AlterConfigs, Resource::Topic(topic))
-    }
-
     fn may_read(&self, topic: &str) -> bool {
         may(self, Operation::Read, Resource::Topic(topic))
     }

@@ -15,9 +15,11 @@ WORKER = "celery --app sqs_celery worker --concurrency 2 --prefetch-multiplier 2
 WORKERS = [f"{WORKER} jobs", f"{WORKER} jobs,hopeless", f"{WORKER} long"]
 
 endpoint = urlsplit(os.environ["DRAVE_SQS_URL"])
-app = Celery(broker=f"sqs://worker:{os.environ['DRAVE_TEST_SECRET']}@{endpoint.netloc}")
+user = os.environ.get("DRAVE_TEST_USER", "worker")
+app = Celery(broker=f"sqs://{user}:{os.environ['DRAVE_TEST_SECRET']}@{endpoint.netloc}")
 app.conf.broker_transport_options = {
     "is_secure": endpoint.scheme == "https",
+    "queue_name_prefix": os.environ.get("DRAVE_TEST_PREFIX", ""),
     "region": "us-east-1",
     "visibility_timeout": 15,
     "wait_time_seconds": 2,

@@ -220,10 +220,15 @@ impl Running {
         wait_until("the program ends after SIGTERM", || self.ended());
     }
 
-    /// Sends SIGINT to the program and its children, as Ctrl-C does, and waits for it to end.
+    /// Sends SIGINT to the program and its children, as Ctrl-C does.
+    pub fn begin_interrupt(&mut self) {
+        self.child.signal_group(Signal::INT);
+    }
+
+    /// Also waits for the program to end.
     #[track_caller]
     pub fn interrupt(&mut self) {
-        self.child.signal_group(Signal::INT);
+        self.begin_interrupt();
         wait_until("the program ends after SIGINT", || self.ended());
     }
 }

@@ -46,7 +46,7 @@ pub enum ProgramCommand {
     Topic(commands::topic::TopicArgs),
     /// Lists, shows and deletes consumer groups and share groups, and resets their offsets
     Group(commands::group::GroupArgs),
-    /// Lists, shows, creates and deletes work queues with retries and dead letters
+    /// Lists, shows, creates, changes and deletes work queues with retries and dead letters
     Queue(commands::queue::QueueArgs),
     /// Consumes records from topics and prints them
     Consume(commands::consume::ConsumeArgs),

@@ -249,8 +249,8 @@ impl ClusterClient {
         outcomes.finish("added").map(drop)
     }
 
-    /// Returns the number of deleted ACLs.
-    pub async fn delete_acls(&mut self, acls: &[Acl]) -> Result<usize, ClientError> {
+    /// Returns the number of deleted ACLs, and a sentence for each copy of records that has depended on them.
+    pub async fn delete_acls(&mut self, acls: &[Acl]) -> Result<(usize, Vec<String>), ClientError> {
         let request = DeleteAclsRequest::default().with_filters(acls.iter().map(filter).collect());
         let response = self.call(Destination::Controller, i16::MAX, &request).await?;
         let mut outcomes = ItemOutcomes::default();
@@ -262,7 +262,9 @@ impl ClusterClient {
                 outcomes.check(acl.label(), found.error_code, found.error_message.as_deref());
             }
         }
-        outcomes.finish("deleted")
+        let stopped = response.unknown_tagged_fields.get(&tagged::STOPPED_COPIES);
+        let stopped = String::from_utf8_lossy(stopped.map_or(&[], |lines| lines));
+        Ok((outcomes.finish("deleted")?, stopped.lines().map(str::to_owned).collect()))
     }
 }
 

@@ -469,6 +469,12 @@ impl ClusterClient {
         match created {
             // The brokers do not create topics.
             Err(error) if error.is_transient() => self.topics(names).await.map(drop),
+            Err(error) if error.code() == Some(ErrorCode::InvalidTopicException) => {
+                for name in names {
+                    crate::topics::check_name(self, name).await?;
+                }
+                Err(error)
+            }
             created => created,
         }
     }

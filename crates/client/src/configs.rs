@@ -15,6 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use std::collections::BTreeSet;
+use transport::wire::queues::PartClaim;
 use transport::wire::text;
 
 const SET: i8 = 0;
@@ -186,7 +187,18 @@ impl ClusterClient {
         values: &[(String, String)],
         reset: &[String],
     ) -> Result<(), ClientError> {
-        self.alter_configs(owner, name, alterations(values, reset), false).await
+        self.alter_configs((owner, name), alterations(values, reset), None, false).await
+    }
+
+    /// Likewise for a group, whose dead-letter topic becomes a part of its queue if possible.
+    pub async fn set_claiming(
+        &mut self,
+        claim: &PartClaim,
+        values: &[(String, String)],
+        reset: &[String],
+    ) -> Result<(), ClientError> {
+        let group = (ConfigOwner::Group, claim.group.as_deref().unwrap_or_default());
+        self.alter_configs(group, alterations(values, reset), Some(claim), false).await
     }
 
     /// Adds items to a list, or removes them. Concurrent changes of other items are kept.
@@ -204,7 +216,7 @@ impl ClusterClient {
             .with_name(text(key))
             .with_config_operation(if change == ListChange::Append { APPEND } else { SUBTRACT })
             .with_value(Some(text(items.join(","))));
-        self.alter_configs(owner, name, vec![change], false).await
+        self.alter_configs((owner, name), vec![change], None, false).await
     }
 
     /// Fails if [`ClusterClient::set_configs`] would fail.
@@ -215,20 +227,21 @@ impl ClusterClient {
         values: &[(String, String)],
         reset: &[String],
     ) -> Result<(), ClientError> {
-        self.alter_configs(owner, name, alterations(values, reset), true).await
+        self.alter_configs((owner, name), alterations(values, reset), None, true).await
     }
 
-    async fn alter_configs(
+    pub(crate) async fn alter_configs(
         &mut self,
-        owner: ConfigOwner,
-        name: &str,
+        (owner, name): (ConfigOwner, &str),
         changes: Vec<AlterableConfig>,
+        claim: Option<&PartClaim>,
         validate_only: bool,
     ) -> Result<(), ClientError> {
         let resource = AlterConfigsResource::default()
             .with_resource_type(owner as i8)
             .with_resource_name(text(name))
-            .with_configs(changes);
+            .with_configs(changes)
+            .with_unknown_tagged_fields(crate::topics::claim_field(claim));
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(validate_only);
@@ -245,7 +258,7 @@ impl ClusterClient {
     }
 }
 
-fn alterations(values: &[(String, String)], reset: &[String]) -> Vec<AlterableConfig> {
+pub(crate) fn alterations(values: &[(String, String)], reset: &[String]) -> Vec<AlterableConfig> {
     let set = values.iter().map(|(key, value)| (key, SET, Some(text(value))));
     let change = |(key, operation, value): (&String, i8, Option<StrBytes>)| {
         AlterableConfig::default().with_name(text(key)).with_config_operation(operation).with_value(value)

@@ -84,6 +84,8 @@ pub struct ConsumerGroup {
     pub epochs: Option<(i32, i32)>,
     /// Earlier committed offsets. Brokers of Kafka do not tell them.
     pub earlier: BTreeMap<NamedPartition, EarlierOffset>,
+    /// The milliseconds for which stuck consumers have stood at their committed offsets. Likewise.
+    pub stuck_ms: BTreeMap<NamedPartition, u64>,
     /// The last rebalances, the newest first. Brokers of Kafka do not tell them.
     pub rebalances: Vec<ListedRebalance>,
 }
@@ -107,6 +109,7 @@ struct GroupOffsets {
     committed: BTreeMap<NamedPartition, i64>,
     leader_epochs: BTreeMap<NamedPartition, i32>,
     earlier: BTreeMap<NamedPartition, EarlierOffset>,
+    stuck_ms: BTreeMap<NamedPartition, u64>,
     rebalances: Vec<ListedRebalance>,
 }
 
@@ -196,11 +199,11 @@ impl ClusterClient {
             found = streams.into_consumers();
         }
         let offsets = self.group_offsets(Destination::Broker(coordinator), group, None).await?;
-        let GroupOffsets { committed, leader_epochs, earlier, rebalances } = offsets;
+        let GroupOffsets { committed, leader_epochs, earlier, stuck_ms, rebalances } = offsets;
         if found.state == DEAD && committed.is_empty() {
             ClientError::check(&subject(group), ErrorCode::GroupIdNotFound.code(), None)?;
         }
-        Ok(ConsumerGroup { committed, leader_epochs, coordinator, earlier, rebalances, ..found })
+        Ok(ConsumerGroup { committed, leader_epochs, coordinator, earlier, stuck_ms, rebalances, ..found })
     }
 
     pub(super) async fn members(
@@ -294,6 +297,9 @@ impl ClusterClient {
                 let place = (topic.name.to_string(), partition.partition_index);
                 offsets.committed.insert(place.clone(), partition.committed_offset);
                 offsets.leader_epochs.insert(place.clone(), partition.committed_leader_epoch);
+                let stuck = partition.unknown_tagged_fields.get(&tagged::STUCK_MS);
+                let stuck = stuck.and_then(|numbers| tagged::decode_numbers(numbers).next());
+                offsets.stuck_ms.extend(stuck.map(|ms| (place.clone(), ms.unsigned_abs())));
                 let earlier = partition.unknown_tagged_fields.get(&tagged::EARLIER_COMMIT);
                 let earlier = earlier.map(|numbers| tagged::decode_numbers(numbers).collect::<Vec<_>>());
                 if let Some([offset, age_ms]) = earlier.as_deref() {

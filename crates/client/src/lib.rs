@@ -64,19 +64,16 @@ pub use offsets::OffsetAt;
 pub use outcomes::ItemOutcomes;
 pub use planned_resource::PlannedResource;
 pub use queue_parts::{QueueInventory, QueuePart, QueueRemoval};
-pub use queue_plan::{
-    FIFO_SUFFIX, FOREVER, QueuePlan, QueuePlanError, QueueSpec, redrive_group_name, sqs_dead_letter_name,
-    sqs_schedule_name,
-};
+pub use queue_plan::{FIFO_SUFFIX, FOREVER, QueuePlan, QueuePlanError, QueueSpec, redrive_group_name};
 pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
 pub use reopen::{GivenUpList, RedriveOutcome, offset_runs};
-pub use saved_group::restore_queue_group;
+pub use saved_group::finish_queue_restore;
 pub use share_backlog::{ShareBacklog, ShareHistoryCounts};
 pub use share_groups::{DescribedShareGroup, SharedOffsets};
 pub use share_membership::ShareMembership;
-pub use shared_records::{AcknowledgeType, SharedRecords};
+pub use shared_records::{AcknowledgeType, SharedRecord, SharedRecords};
 pub use source_groups::SourceGroup;
 pub use source_settings::SourceConfigs;
 pub use source_topics::SourceSession;

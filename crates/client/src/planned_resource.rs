@@ -1,11 +1,13 @@
 //! A topic or group with its present settings, and the changes that a queue needs.
 
-use crate::topics::{TIMEOUT_MS, creatable, create};
+use crate::configs::alterations;
+use crate::topics::{TIMEOUT_MS, claim_field, creatable, create};
 use crate::{ClientError, ClusterClient, ConfigOwner, Destination};
 use common::types::ErrorCode;
 use config::Overrides;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
+use transport::wire::queues::PartClaim;
 
 pub struct PlannedResource {
     owner: ConfigOwner,
@@ -22,6 +24,10 @@ pub struct PlannedResource {
     planned: Vec<(&'static str, String)>,
     /// Own values that are removed.
     reset: Vec<String>,
+    /// Makes a new topic, or the dead-letter topic of a group, a part of a queue.
+    pub(crate) claim: Option<PartClaim>,
+    /// The group's claim is sent even if its settings stay.
+    pub(crate) has_new_claim: bool,
 }
 
 impl PlannedResource {
@@ -35,17 +41,49 @@ impl PlannedResource {
             Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
             described => Some(described?),
         };
-        let exists = described.is_some();
-        let (mut own, mut effective) = (Overrides::new(), Overrides::new());
+        let mut found =
+            PlannedResource { exists: described.is_some(), ..PlannedResource::missing(owner, name) };
         for config in described.into_iter().flatten().flat_map(|(_, configs)| configs) {
             let Some(value) = config.value else { continue };
             if config.source.is_own(owner, false) {
-                own.insert(config.name.clone(), value.clone());
+                found.own.insert(config.name.clone(), value.clone());
             }
-            effective.insert(config.name, value);
+            found.effective.insert(config.name, value);
         }
-        let (partitions, replicas, planned, reset) = (None, None, vec![], vec![]);
-        Ok(PlannedResource { owner, name, exists, partitions, replicas, own, effective, planned, reset })
+        Ok(found)
+    }
+
+    fn missing(owner: ConfigOwner, name: String) -> PlannedResource {
+        let (exists, partitions, replicas, own, effective, planned, reset, claim, has_new_claim) =
+            Default::default();
+        PlannedResource {
+            owner,
+            name,
+            exists,
+            partitions,
+            replicas,
+            own,
+            effective,
+            planned,
+            reset,
+            claim,
+            has_new_claim,
+        }
+    }
+
+    /// The user gets the permissions on a queue's own topic only with its creation, so a hidden one counts as missing.
+    pub(crate) async fn read_part(
+        cluster: &mut ClusterClient,
+        name: &str,
+        claim: PartClaim,
+    ) -> Result<PlannedResource, ClientError> {
+        let found = match PlannedResource::read(&mut cluster.optional(), ConfigOwner::Topic, name).await {
+            Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+                PlannedResource::missing(ConfigOwner::Topic, name.to_owned())
+            }
+            found => found?,
+        };
+        Ok(PlannedResource { claim: Some(claim), ..found })
     }
 
     /// An empty value counts as none.
@@ -120,14 +158,17 @@ impl PlannedResource {
             return Ok(());
         }
         if self.exists {
-            return cluster.check_configs(self.owner, &self.name, &self.changes(), &self.reset).await;
+            return self.alter(cluster, true).await;
         }
         let request = CreateTopicsRequest::default()
             .with_topics(vec![self.new_topic()])
             .with_timeout_ms(TIMEOUT_MS)
             .with_validate_only(true);
         for topic in cluster.call(Destination::Controller, i16::MAX, &request).await?.topics {
-            if topic.error_code != ErrorCode::TopicAlreadyExists.code() {
+            if topic.error_code == ErrorCode::TopicAlreadyExists.code() {
+                // The next plan has the topic, unless it is hidden from this user.
+                PlannedResource::read(cluster, self.owner, &self.name).await?;
+            } else {
                 let subject = self.owner.subject(&self.name);
                 ClientError::check(&subject, topic.error_code, topic.error_message.as_deref())?;
             }
@@ -144,13 +185,19 @@ impl PlannedResource {
         if !self.exists {
             return Ok(create(cluster, vec![self.new_topic()], true).await? > 0);
         }
-        if self.is_changed() {
-            cluster.set_configs(self.owner, &self.name, &self.changes(), &self.reset).await?;
+        if self.is_changed() || self.has_new_claim {
+            self.alter(cluster, false).await?;
         }
         Ok(true)
     }
 
+    async fn alter(&self, cluster: &mut ClusterClient, validate_only: bool) -> Result<(), ClientError> {
+        let changes = alterations(&self.changes(), &self.reset);
+        cluster.alter_configs((self.owner, &self.name), changes, self.claim.as_ref(), validate_only).await
+    }
+
     fn new_topic(&self) -> CreatableTopic {
-        creatable(&self.name, self.partitions, self.replicas, &self.changes())
+        let topic = creatable(&self.name, self.partitions, self.replicas, &self.changes());
+        topic.with_unknown_tagged_fields(claim_field(self.claim.as_ref()))
     }
 }

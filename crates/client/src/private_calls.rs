@@ -14,6 +14,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 use transport::wire::backup::{BackupOverview, BackupReport, BackupRequest};
 use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
+use transport::wire::queues::QueueRequest;
 use transport::wire::tagged;
 
 /// The overview only adds to the output of a command, so a silent broker must not hold it up.
@@ -153,6 +154,19 @@ impl ClusterClient {
                 Err(ClientError::Unsupported { address, api: "SQS, which needs Drave 0.6.0 or later".into() })
             }
             secret => secret,
+        }
+    }
+
+    pub(crate) async fn change_queue(&mut self, request: &QueueRequest) -> Result<(), ClientError> {
+        match self
+            .ask_lowest_broker(tagged::QUEUE, serde_json::to_vec(request).unwrap_or_default(), None)
+            .await
+        {
+            Err(ClientError::Unsupported { address, .. }) => Err(ClientError::Unsupported {
+                address,
+                api: "saving a queue, which needs Drave 0.9.0".into(),
+            }),
+            outcome => outcome,
         }
     }
 

@@ -1,14 +1,15 @@
 //! The topics and groups that belong to a queue, and those of them that its deletion must keep.
 
-use crate::queue_plan::{dead_letter_name, redrive_group_name};
-use crate::{ClientError, ClusterClient, ConfigOwner, sqs_dead_letter_name};
+use crate::queue_plan::redrive_group_name;
+use crate::{ClientError, ClusterClient, ConfigOwner, Destination};
 use common::types::ErrorCode;
 use config::{
-    DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, RedrivePolicy, TopicSetting, has_share_settings,
-    schedule_target,
+    DEAD_LETTER_TOPIC, ListChange, Overrides, QUEUE_GROUPS, RedrivePolicy, TopicSetting, dead_letter_name,
+    has_share_settings, schedule_target, sqs_dead_letter_name,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use transport::wire::queues::QueueRequest;
 
 type OwnSettings = BTreeMap<String, Arc<Overrides>>;
 
@@ -86,10 +87,21 @@ impl QueueInventory {
 
     /// Whether SQS clients reach a group of this queue only under the group's own name.
     pub fn is_further_sqs_queue(&self, queue: &str, group: &str) -> bool {
-        let is_share_group = |name: &&str| self.groups.get(*name).is_some_and(|own| has_share_settings(own));
-        self.groups_of(queue).into_iter().filter(is_share_group).skip(1).any(|listed| listed == group)
+        self.is_share_group(group)
+            && self.polled_group(queue) != Some(group)
             && !self.topics.contains_key(group)
             && self.other_use_of_group(queue, group).is_none()
+    }
+
+    /// The group from which SQS clients receive under the queue's name.
+    pub fn polled_group(&self, queue: &str) -> Option<&str> {
+        let chosen =
+            self.topics.get(queue)?.get(TopicSetting::QUEUE_SQS_GROUP.name).map(|group| group.trim());
+        chosen.or_else(|| self.groups_of(queue).into_iter().find(|group| self.is_share_group(group)))
+    }
+
+    fn is_share_group(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|own| has_share_settings(own))
     }
 
     /// The topics that deliver delayed records to this one.
@@ -207,17 +219,31 @@ impl QueueRemoval {
             .collect()
     }
 
-    /// Lets `drave topic restore` bring back a group that is about to be deleted.
-    pub async fn save_group(
+    /// Lets `drave topic restore` bring back all that is about to be deleted with the queue.
+    pub async fn save(
         &self,
         cluster: &mut ClusterClient,
         inventory: &QueueInventory,
         queue: &str,
     ) -> Result<(), ClientError> {
-        if self.group.other_use.is_some() {
-            return Ok(());
+        let parts =
+            inventory.schedules_of(queue).into_iter().map(str::to_owned).chain(self.unused_dead_letters());
+        let group = self.group.other_use.is_none().then(|| self.group.name.clone());
+        cluster
+            .change_queue(&QueueRequest::Save { queue: queue.to_owned(), group, parts: parts.collect() })
+            .await
+    }
+
+    /// Takes the group off the list of a queue that has others.
+    pub async fn unlist_group(&self, cluster: &mut ClusterClient, queue: &str) -> Result<(), ClientError> {
+        let features = cluster.features(Destination::Any).await?.features;
+        // A leader may run 0.8.0, which would hand the group's own records to the last other group.
+        if features.iter().any(|feature| feature.name == "drave.version" && feature.level < 11) {
+            let checks = [(TopicSetting::QUEUE_RECIPIENTS_ENABLE.name.to_owned(), "true".to_owned())];
+            cluster.set_configs(ConfigOwner::Topic, queue, &checks, &[]).await?;
         }
-        crate::saved_group::save(cluster, inventory, queue, &self.group.name).await
+        let group = std::slice::from_ref(&self.group.name);
+        cluster.change_list(ConfigOwner::Topic, queue, (QUEUE_GROUPS, ListChange::Subtract), group).await
     }
 
     /// Deletes the group with its settings, unless it has another use. With members, it fails after the settings.

@@ -5,10 +5,12 @@ use common::problems::{abridged, shell_word};
 use common::types::{ErrorCode, counted};
 use config::{
     DEAD_LETTER_TOPIC, FIFO, GroupSetting, MAX_RECEIVES, ORDER_BY_KEY, QUEUE_GROUPS, SHARE_FILTER,
-    SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy, TopicSetting, is_fifo,
+    SHARE_LOCK, SHARE_ORDER, SHARE_RETRY, TopicPolicy, TopicSetting, dead_letter_name, is_fifo,
+    sqs_dead_letter_name,
 };
 use std::time::Duration;
 use tokio::time::timeout;
+use transport::wire::queues::PartClaim;
 
 const TAKES_LETTERS: &str = TopicSetting::DEAD_LETTER_GROUP_ENABLE.name;
 const BACKOFF: &str = GroupSetting::SHARE_BACKOFF_MS.name;
@@ -31,24 +33,9 @@ pub const FOREVER: Duration = Duration::MAX;
 /// A new queue whose name ends so is a FIFO queue.
 pub const FIFO_SUFFIX: &str = ".fifo";
 
-/// The schedule topic for the messages that SQS clients send to a queue with a delay.
-pub fn sqs_schedule_name(queue: &str) -> String {
-    format!("delay.sqs.{queue}")
-}
-
-/// The dead-letter topic of a queue from CreateQueue, unless its redrive policy names another queue.
-pub fn sqs_dead_letter_name(queue: &str) -> String {
-    format!("dlq.sqs.{queue}")
-}
-
 /// The consumer group in which `drave group redrive` keeps its position for a share group.
 pub fn redrive_group_name(group: &str) -> String {
     format!("{group}.redrive")
-}
-
-/// The default of `drave queue create`.
-pub(crate) fn dead_letter_name(queue: &str) -> String {
-    format!("dlq.{queue}")
 }
 
 /// The wanted queue. `None` keeps the value of an existing queue, and gives a new one the default.
@@ -98,7 +85,11 @@ impl QueuePlan {
         require_drave(cluster).await?;
         refuse_consumer_group(cluster, &options.group).await?;
         let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &options.topic).await?;
-        let (options, not_fifo) = &plan_fifo(&mut queue, options)?;
+        let options = &plan_fifo(&mut queue, options)?;
+        let adds_group = queue.own(QUEUE_GROUPS).is_none_or(|listed| !is_listed(listed, &options.group));
+        if adds_group {
+            refuse_name_of_queue(cluster, options).await?;
+        }
         plan_queue(&mut queue, options);
         queue.check(cluster).await?;
 
@@ -114,11 +105,13 @@ impl QueuePlan {
         let is_new = group.own(DEAD_LETTER_TOPIC).is_none() && !has_started(cluster, &options.group).await;
         plan_group(&mut group, options, &name);
         plan_timing(&mut group, options, is_new);
+        let claim = PartClaim { queue: options.topic.clone(), group: Some(options.group.clone()) };
+        (group.claim, group.has_new_claim) = (Some(claim.clone()), adds_group);
         group.check(cluster).await?;
 
         let mut warnings = adopt_layout(cluster, &mut queue).await?;
-        let mut dead_letters = PlannedResource::read(cluster, ConfigOwner::Topic, &name).await?;
-        warnings.extend(not_fifo.iter().cloned().chain(queue_warnings(&queue, &options.group)));
+        let mut dead_letters = PlannedResource::read_part(cluster, &name, claim).await?;
+        warnings.extend(queue_warnings(&queue, &options.group));
         warnings.extend(group_warnings(&group));
         // The dead-letter queue of a redrive policy is a queue of its own.
         if group.own(MAX_RECEIVES).and(dead_letters.own(QUEUE_GROUPS)).is_none() {
@@ -154,13 +147,14 @@ impl QueuePlan {
     /// Plans only a dead-letter topic, for a queue that exists.
     pub async fn dead_letter_topic(
         cluster: &mut ClusterClient,
-        queue: &str,
+        claim: PartClaim,
         name: &str,
     ) -> Result<PlannedResource, QueuePlanError> {
-        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
+        let mut queue = PlannedResource::read(cluster, ConfigOwner::Topic, &claim.queue).await?;
         adopt_layout(cluster, &mut queue).await?;
-        let mut topic = PlannedResource::read(cluster, ConfigOwner::Topic, name).await?;
+        let mut topic = PlannedResource::read_part(cluster, name, claim).await?;
         plan_dead_letters(&mut topic, &queue);
+        topic.check(cluster).await?;
         Ok(topic)
     }
 
@@ -201,6 +195,23 @@ async fn refuse_consumer_group(cluster: &mut ClusterClient, name: &str) -> Resul
     Ok(())
 }
 
+/// The group's SQS workers would take the jobs of the queue that has its name.
+async fn refuse_name_of_queue(
+    cluster: &mut ClusterClient,
+    options: &QueueSpec,
+) -> Result<(), QueuePlanError> {
+    let name = &options.group;
+    let Ok(topic) = PlannedResource::read(&mut cluster.optional(), ConfigOwner::Topic, name).await else {
+        return Ok(());
+    };
+    if *name != options.topic && topic.own(QUEUE_GROUPS).is_some_and(|listed| !is_listed(listed, name)) {
+        return Err(QueuePlanError::Refused(format!(
+            "{name} is the name of another queue, so SQS workers would not reach this group: choose another name"
+        )));
+    }
+    Ok(())
+}
+
 /// In doubt it has, so that the group keeps its behaviour.
 async fn has_started(cluster: &mut ClusterClient, group: &str) -> bool {
     cluster.optional().share_group(group).await.map_or(true, |found| found.is_some())
@@ -227,27 +238,26 @@ fn is_listed(groups: &str, group: &str) -> bool {
     groups.split(',').any(|name| name.trim() == group)
 }
 
-/// Returns the options, with those that a FIFO queue implies, and a warning if the name suggests one in vain. An
-/// existing topic keeps its kind.
-fn plan_fifo(
-    queue: &mut PlannedResource,
-    options: &QueueSpec,
-) -> Result<(QueueSpec, Option<String>), QueuePlanError> {
+/// Returns the options, with those that a FIFO queue implies. An existing topic keeps its kind.
+fn plan_fifo(queue: &mut PlannedResource, options: &QueueSpec) -> Result<QueueSpec, QueuePlanError> {
     let name = &options.topic;
-    let is_fifo = if queue.exists { is_fifo(&queue.effective) } else { name.ends_with(FIFO_SUFFIX) };
-    if !is_fifo {
-        return Ok((options.clone(), None));
+    match (name.ends_with(FIFO_SUFFIX), queue.exists, is_fifo(&queue.effective)) {
+        (false, _, false) => return Ok(options.clone()),
+        (true, true, false) => {
+            return Err(QueuePlanError::Refused(format!(
+                "topic {name} exists, and cannot become the FIFO queue that its name promises: choose another name"
+            )));
+        }
+        _ => {}
     }
     if options.partitions > Some(1) || options.order.as_ref().is_some_and(|order| order != ORDER_BY_KEY) {
-        let rule = "has one partition, and is ordered by key: omit --partitions and --order";
-        if queue.exists {
-            return Err(QueuePlanError::Usage(format!("FIFO queue {name} {rule}")));
-        }
-        let warning = format!("{name} is a standard queue, because a FIFO queue {rule} to get one");
-        return Ok((options.clone(), Some(warning)));
+        return Err(QueuePlanError::Usage(format!(
+            "FIFO queue {name} has one partition, and is ordered by key: omit --partitions and --order, or choose a \
+             name without {FIFO_SUFFIX}"
+        )));
     }
     queue.set(FIFO, "true".into());
-    Ok((QueueSpec { partitions: Some(1), order: Some(ORDER_BY_KEY.into()), ..options.clone() }, None))
+    Ok(QueueSpec { partitions: Some(1), order: Some(ORDER_BY_KEY.into()), ..options.clone() })
 }
 
 fn plan_queue(queue: &mut PlannedResource, options: &QueueSpec) {
@@ -350,14 +360,11 @@ async fn adopt_layout(
 fn queue_warnings(queue: &PlannedResource, group: &str) -> Vec<String> {
     let name = &queue.name;
     let mut warnings = vec![];
-    if name.ends_with(FIFO_SUFFIX) && !is_fifo(&queue.effective) {
-        warnings.push(format!("topic {name} exists already, and does not become a FIFO queue"));
-    }
     match queue.own(QUEUE_GROUPS) {
         Some(listed) if !is_listed(listed, group) => warnings.push(format!(
             "queue {name} already has {QUEUE_GROUPS}={listed}, and will keep each job until group {group} has \
-             completed it too: to undo this, run drave topic set {name} {QUEUE_GROUPS}={}",
-            shell_word(listed)
+             completed it too: to undo this, run drave queue remove-group {name} {}",
+            shell_word(group)
         )),
         None if queue.own(TAKES_LETTERS) == Some("true") => warnings.push(format!(
             "topic {name} is a dead-letter topic: the dead letters that group {group} completes are deleted, and \

@@ -1,148 +1,67 @@
-//! Lets the restore of a deleted queue's topic bring back its group.
-//!
-//! The deletion stores the group in a setting of the topic, so that it lasts as long as the topic can be restored, and
-//! a new queue of the same name knows nothing of it. Both steps are ordinary requests of their user.
+//! Brings back the group of a restored queue, from what the broker has saved at its deletion.
 
-use crate::queue_plan::{dead_letter_name, sqs_dead_letter_name};
-use crate::{ClientError, ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
+use crate::{ClientError, ClusterClient, ConfigOwner, OffsetAt, PlannedResource};
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use common::problems::shell_word;
-use common::types::{ErrorCode, Offset, PortableProgress, RangeValues, Uuid};
-use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, TopicSetting};
-use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
+use common::types::{ErrorCode, PortableProgress, Uuid};
+use config::QUEUE_GROUPS;
+use std::collections::BTreeMap;
 use std::slice::from_ref;
+use storage::kafka_uuid;
+use transport::wire::queues::{QueueRequest, SavedGroup, SavedQueue};
 
-const SAVED_GROUP: &str = TopicSetting::QUEUE_SAVED_GROUP.name;
-/// The longest value of a setting.
-const MAX_BYTES: usize = i16::MAX as usize;
-
-/// The value of [`SAVED_GROUP`], in JSON.
-#[derive(Default, Deserialize, Serialize)]
-#[serde(default)]
-struct SavedGroup {
-    /// A copy of the setting in another topic does not apply.
-    topic: Uuid,
-    name: String,
-    settings: Overrides,
-    /// By partition, in Base64.
-    progress: BTreeMap<i32, String>,
-    /// The progress ends at the oldest unfinished record, because the rest did not fit.
-    is_cut: bool,
-    has_dead_letters: bool,
-    /// The waiting jobs that only their dead letters contain.
-    redriven: i64,
-    /// The queue's schedules and dead-letter topics.
-    other_topics: Vec<String>,
-}
-
-pub(crate) async fn save(
+/// The progress comes first: SQS workers find the queue as soon as its group has settings. Returns the warnings.
+async fn restore(
     cluster: &mut ClusterClient,
-    inventory: &QueueInventory,
+    saved: &SavedGroup,
+    (queue, id): (&str, Uuid),
+    has_progress: bool,
+) -> Result<Vec<String>, ClientError> {
+    let request = |validate_only| QueueRequest::RestoreGroup { queue: id, validate_only };
+    cluster.change_queue(&request(true)).await?;
+    if !has_progress {
+        restore_progress(cluster, saved, queue).await?;
+    }
+    cluster.change_queue(&request(false)).await?;
+    Ok(if has_progress { vec![] } else { gaps(saved) })
+}
+
+async fn restore_progress(
+    cluster: &mut ClusterClient,
+    saved: &SavedGroup,
     queue: &str,
-    group: &str,
 ) -> Result<(), ClientError> {
-    let found = cluster.share_progress(group, &BTreeSet::from_iter([queue])).await?;
-    let topics = cluster.source_topics(Some(vec![queue.to_owned()])).await?;
-    let backlogs = cluster.share_backlogs(group, &topics).await?;
-    let mut settings = inventory.groups.get(group).map_or_else(Overrides::new, |own| (**own).clone());
-    settings.retain(|key, _| is_setting(key));
-    let others = inventory.schedules_of(queue).into_iter().chain(inventory.dead_letter_topics_of(queue));
-    let mut saved = SavedGroup {
-        topic: topics.get(queue).map_or(Uuid::nil(), |topic| topic.id),
-        name: group.to_owned(),
-        settings,
-        has_dead_letters: backlogs.values().filter_map(|it| it.history).any(|it| it.given_up > 0),
-        redriven: backlogs.values().map(|it| it.redriven).sum(),
-        other_topics: others.map(str::to_owned).collect(),
-        ..SavedGroup::default()
-    };
-    let progress = Vec::from_iter(found.into_iter().map(|((_, index), it)| (index, without_retained(it))));
-    let mut value = saved.encode(&progress, false);
-    if value.len() > MAX_BYTES {
-        value = saved.encode(&progress, true);
-    }
-    cluster.set_configs(ConfigOwner::Topic, queue, &[(SAVED_GROUP.to_owned(), value)], &[]).await
-}
-
-/// Excludes the state of move tasks, and the users on whose behalf the broker writes.
-fn is_setting(key: &str) -> bool {
-    config::keys::find(config::Scope::Group, key).is_some_and(|it| !it.internal)
-        && !key.starts_with("drave.sqs.move.")
-}
-
-/// The queue would delete a failed job that counts as finished, although its dead letter does not contain it.
-fn without_retained((progress, retained): (PortableProgress, Vec<(Offset, Offset)>)) -> PortableProgress {
-    let mut others = RangeValues::default();
-    others.insert(0, Offset::MAX - 1, ());
-    retained.into_iter().for_each(|(first, last)| others.remove(first, last));
-    progress.finished_only_in(&others)
-}
-
-impl SavedGroup {
-    fn encode(&mut self, progress: &[(i32, PortableProgress)], is_cut: bool) -> String {
-        let text = |(index, progress): &(i32, PortableProgress)| {
-            let end = if is_cut { progress.first_unfinished(0) } else { Offset::MAX };
-            (*index, BASE64_STANDARD_NO_PAD.encode(progress.within(0..end).encode()))
-        };
-        (self.progress, self.is_cut) = (progress.iter().map(text).collect(), is_cut);
-        serde_json::to_string(self).unwrap_or_default()
-    }
-
-    /// The progress comes first: SQS workers find the queue as soon as its group has settings. Returns the warnings.
-    async fn restore(
-        &self,
-        cluster: &mut ClusterClient,
-        queue: &str,
-        has_progress: bool,
-    ) -> Result<Vec<String>, ClientError> {
-        let settings = Vec::from_iter(self.settings.clone().into_iter().filter(|(key, _)| is_setting(key)));
-        cluster.check_configs(ConfigOwner::Group, &self.name, &settings, &[]).await?;
-        if !has_progress {
-            self.restore_progress(cluster, queue).await?;
+    let (mut starts, mut beyond) = (BTreeMap::new(), BTreeMap::new());
+    for topic in cluster.topics(&[queue.to_owned()]).await? {
+        let leaders = topic.leaders()?;
+        let first = cluster.offsets(&leaders, OffsetAt::Start).await?;
+        for (place, end) in cluster.offsets(&leaders, OffsetAt::End).await? {
+            let bytes = saved.progress.get(&place.1).and_then(|it| BASE64_STANDARD_NO_PAD.decode(it).ok());
+            let progress =
+                bytes.and_then(|it| PortableProgress::decode(&it)).unwrap_or_default().within(0..end);
+            let start = progress.first_unfinished(first.get(&place).copied().unwrap_or(0));
+            beyond.insert(place.1, progress.encode());
+            starts.insert(place, start);
         }
-        cluster.set_configs(ConfigOwner::Group, &self.name, &settings, &[]).await?;
-        // The owner of the topic can have written this setting.
-        let defaults = [dead_letter_name(queue), sqs_dead_letter_name(queue)];
-        let target = self.settings.get(DEAD_LETTER_TOPIC).filter(|topic| !defaults.contains(topic));
-        let notice =
-            target.map(|it| format!("group {} now writes dead letters to {it} on your behalf", self.name));
-        Ok(notice.into_iter().chain(if has_progress { vec![] } else { self.gaps() }).collect())
     }
+    cluster
+        .retry_for_new_topic(async |it| it.set_share_progress(&saved.name, &starts, beyond.clone()).await)
+        .await
+}
 
-    async fn restore_progress(&self, cluster: &mut ClusterClient, queue: &str) -> Result<(), ClientError> {
-        let (mut starts, mut beyond) = (BTreeMap::new(), BTreeMap::new());
-        for topic in cluster.topics(&[queue.to_owned()]).await? {
-            let leaders = topic.leaders()?;
-            let first = cluster.offsets(&leaders, OffsetAt::Start).await?;
-            for (place, end) in cluster.offsets(&leaders, OffsetAt::End).await? {
-                let bytes = self.progress.get(&place.1).and_then(|it| BASE64_STANDARD_NO_PAD.decode(it).ok());
-                let progress =
-                    bytes.and_then(|it| PortableProgress::decode(&it)).unwrap_or_default().within(0..end);
-                let start = progress.first_unfinished(first.get(&place).copied().unwrap_or(0));
-                beyond.insert(place.1, progress.encode());
-                starts.insert(place, start);
-            }
-        }
-        cluster
-            .retry_for_new_topic(async |it| it.set_share_progress(&self.name, &starts, beyond.clone()).await)
-            .await
-    }
-
-    /// The parts of the progress that a restore lacks.
-    fn gaps(&self) -> Vec<String> {
-        let (name, copy) = (&self.name, "copy them from the dead-letter topic with drave topic copy");
-        let cut = format!(
-            "the progress of group {name} was too scattered to save: it repeats the finished jobs behind its oldest \
-             waiting one"
-        );
-        let letters =
-            format!("`drave group redrive` cannot return the earlier dead letters of group {name}: {copy}");
-        let redriven =
-            format!("the redriven jobs of group {name} ({}) were not restored: {copy}", self.redriven);
-        let all = [(self.is_cut, cut), (self.has_dead_letters, letters), (self.redriven > 0, redriven)];
-        all.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
-    }
+/// The parts of the progress that a restore lacks.
+fn gaps(saved: &SavedGroup) -> Vec<String> {
+    let (name, copy) = (&saved.name, "copy them from the dead-letter topic with drave topic copy");
+    let cut = format!(
+        "the progress of group {name} was too scattered to save: it repeats the finished jobs behind its oldest \
+         waiting one"
+    );
+    let letters =
+        format!("`drave group redrive` cannot return the earlier dead letters of group {name}: {copy}");
+    let redriven =
+        format!("the redriven jobs of group {name} ({}) were not restored: {copy}", saved.redriven);
+    let all = [(saved.is_cut, cut), (saved.has_dead_letters, letters), (saved.redriven > 0, redriven)];
+    all.into_iter().filter_map(|(applies, warning)| applies.then_some(warning)).collect()
 }
 
 /// The remains of a queue's group.
@@ -169,29 +88,28 @@ impl GroupRemains {
 
 /// Brings back the group of a restored queue. Returns a warning for each thing that is missing. If the topic
 /// `has_replaced` a newer one, its groups may be those of that topic.
-pub async fn restore_queue_group(
+pub async fn finish_queue_restore(
     cluster: &mut ClusterClient,
     (queue, id): (&str, Uuid),
+    saved: &SavedQueue,
     has_replaced: bool,
 ) -> Result<Vec<String>, ClientError> {
     let topic = PlannedResource::read(cluster, ConfigOwner::Topic, queue).await?;
-    let saved = topic.own(SAVED_GROUP).and_then(|text| serde_json::from_str::<SavedGroup>(text).ok());
-    let (saved, mut warnings) = (saved.filter(|saved| saved.topic == id), vec![]);
+    let mut warnings = vec![];
+    for (name, id) in &saved.parts {
+        warnings.extend(missing_part(cluster, name, *id).await);
+    }
     let listed = topic.own(QUEUE_GROUPS).into_iter().flat_map(|groups| groups.split(',')).map(str::trim);
     for group in listed.filter(|group| !group.is_empty() && !group.ends_with(".redrive")) {
-        let saved = saved.as_ref().filter(|saved| saved.name == group);
+        let saved = saved.group.as_ref().filter(|saved| saved.name == group);
         let why = match (GroupRemains::of(cluster, group, queue).await, saved) {
             (Ok(GroupRemains::InUse | GroupRemains::Progress), None) if !has_replaced => continue,
             (Ok(GroupRemains::InUse), _) => "a group of that name is in use".to_owned(),
             (Ok(_), None) => "no deletion has saved the group".to_owned(),
             (Ok(remains), Some(saved)) => {
-                match saved.restore(cluster, queue, matches!(remains, GroupRemains::Progress)).await {
+                match restore(cluster, saved, (queue, id), matches!(remains, GroupRemains::Progress)).await {
                     Ok(gaps) => {
                         warnings.extend(gaps);
-                        // The setting has no effect while the topic exists, and the next deletion replaces it.
-                        let _ = cluster
-                            .set_configs(ConfigOwner::Topic, queue, &[], &[SAVED_GROUP.to_owned()])
-                            .await;
                         continue;
                     }
                     Err(error) => error.to_string(),
@@ -210,14 +128,19 @@ pub async fn restore_queue_group(
              {remedy}"
         ));
     }
-    for name in saved.iter().flat_map(|saved| &saved.other_topics) {
-        let found = cluster.configs(ConfigOwner::Topic, from_ref(name)).await;
-        if found.is_err_and(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition)) {
-            warnings.push(format!(
-                "the queue also needs its topic {name}: run drave topic restore {}",
-                shell_word(name)
-            ));
-        }
-    }
     Ok(warnings)
+}
+
+/// The broker restores a queue's other topics with it, as far as it can.
+async fn missing_part(cluster: &mut ClusterClient, name: &String, id: Uuid) -> Option<String> {
+    let why = match cluster.topics(from_ref(name)).await {
+        Ok(found) if found.iter().any(|topic| topic.id == id) => return None,
+        Ok(_) => "a newer topic has its name. Once that one is empty, delete it, and run",
+        Err(error) if error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {
+            "you lack the permission, or it is gone. An administrator can try"
+        }
+        Err(_) => "for the reason, run",
+    };
+    let (name, id) = (shell_word(name), kafka_uuid::encode(id));
+    Some(format!("the queue's topic {name} was not restored: {why} drave topic restore {name} --id={id}"))
 }

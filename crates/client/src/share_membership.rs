@@ -34,6 +34,8 @@ const RECORD_LIMIT: i8 = 1;
 /// The member epochs that join and leave a group.
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
+/// The epoch that closes a session.
+const LAST_REQUEST: i32 = -1;
 
 /// Errors of the coordinator after which a member has to join again.
 const OUTDATED: &[ErrorCode] =
@@ -181,9 +183,10 @@ impl ShareMembership {
         &self,
         session: &LeaderSession,
         received: &SharedRecords,
+        renews: bool,
     ) -> ShareAcknowledgeRequest {
         let mut topics: BTreeMap<Uuid, Vec<AcknowledgePartition>> = BTreeMap::new();
-        for (partition, batches) in received.acknowledgements() {
+        for (partition, batches) in received.acknowledgements(renews) {
             let acknowledged = AcknowledgePartition::default().with_partition_index(partition.partition);
             let acknowledged = acknowledged.with_acknowledgement_batches(batches);
             topics.entry(partition.topic).or_default().push(acknowledged);
@@ -195,6 +198,7 @@ impl ShareMembership {
             .with_group_id(Some(id(&self.group)))
             .with_member_id(Some(self.member.clone()))
             .with_share_session_epoch(session.epoch)
+            .with_is_renew_ack(renews)
             .with_topics(topics.into_iter().map(topic).collect())
     }
 }
@@ -327,6 +331,7 @@ impl ClusterClient {
         ClientError::check(&subject(&member.group), response.error_code, response.error_message.as_deref())?;
         member.sessions.insert(leader, session.next(partitions));
         let mut received = SharedRecords::of(leader);
+        received.lock = common::types::millis(response.acquisition_lock_timeout_ms);
         let mut failure = None;
         for topic in &response.responses {
             for data in &topic.partitions {
@@ -359,11 +364,43 @@ impl ClusterClient {
         member: &mut ShareMembership,
         received: &SharedRecords,
     ) -> Result<(), ClientError> {
+        self.send_acknowledgements(member, received, false).await
+    }
+
+    pub async fn renew_locks(
+        &mut self,
+        member: &mut ShareMembership,
+        received: &SharedRecords,
+    ) -> Result<(), ClientError> {
+        self.send_acknowledgements(member, received, true).await
+    }
+
+    /// Releases records on which no work has begun, and ends the session with their leader. They use no attempt.
+    pub async fn return_unstarted(
+        &mut self,
+        member: &mut ShareMembership,
+        received: &SharedRecords,
+    ) -> Result<(), ClientError> {
+        member.sessions.remove(&received.leader);
+        let last = LeaderSession { epoch: LAST_REQUEST, ..LeaderSession::default() };
+        let request = member.acknowledge_request(&last, &SharedRecords::default(), false);
+        let request =
+            request.with_unknown_tagged_field(transport::wire::tagged::UNSTARTED, Default::default());
+        let response = self.call(Destination::Broker(received.leader), i16::MAX, &request).await?;
+        ClientError::check(&subject(&member.group), response.error_code, response.error_message.as_deref())
+    }
+
+    async fn send_acknowledgements(
+        &mut self,
+        member: &mut ShareMembership,
+        received: &SharedRecords,
+        renews: bool,
+    ) -> Result<(), ClientError> {
         if received.ranges.is_empty() {
             return Ok(());
         }
         let session = member.sessions.remove(&received.leader).unwrap_or_default();
-        let request = member.acknowledge_request(&session, received);
+        let request = member.acknowledge_request(&session, received, renews);
         let response = self.call(Destination::Broker(received.leader), i16::MAX, &request).await?;
         ClientError::check(&subject(&member.group), response.error_code, response.error_message.as_deref())?;
         let partitions = session.partitions.clone();

@@ -17,6 +17,8 @@ pub enum AcknowledgeType {
     /// The record is delivered again.
     Release = 2,
     Reject = 3,
+    /// The lock begins again (KIP-1222).
+    Renew = 4,
 }
 
 /// Records of one leader.
@@ -25,6 +27,8 @@ pub struct SharedRecords {
     pub leader: i32,
     /// In the order of their offsets within a partition.
     pub ranges: Vec<ReceivedRange>,
+    /// For how long they are locked.
+    pub lock: std::time::Duration,
 }
 
 /// Offsets of a partition with the same delivery count.
@@ -46,7 +50,7 @@ pub struct SharedRecord {
 
 impl SharedRecords {
     pub fn of(leader: i32) -> SharedRecords {
-        SharedRecords { leader, ranges: vec![] }
+        SharedRecords { leader, ..SharedRecords::default() }
     }
 
     pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut SharedRecord> {
@@ -85,11 +89,16 @@ impl SharedRecords {
         Ok(())
     }
 
-    /// The acknowledgements of all locked offsets.
-    pub(super) fn acknowledgements(&self) -> BTreeMap<TopicPartition, Vec<AcknowledgementBatch>> {
+    /// The acknowledgements of all locked offsets, or else the renewal of their locks.
+    pub(super) fn acknowledgements(
+        &self,
+        renews: bool,
+    ) -> BTreeMap<TopicPartition, Vec<AcknowledgementBatch>> {
         let mut partitions: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for range in &self.ranges {
-            let batches = range.runs().into_iter().map(|(first, last, kind)| {
+            let runs =
+                if renews { vec![(range.first, range.last, AcknowledgeType::Renew)] } else { range.runs() };
+            let batches = runs.into_iter().map(|(first, last, kind)| {
                 AcknowledgementBatch::default()
                     .with_first_offset(first)
                     .with_last_offset(last)

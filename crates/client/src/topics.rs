@@ -5,6 +5,8 @@ use bytes::Bytes;
 use common::types::ErrorCode;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use kafka_protocol::messages::{CreateTopicsRequest, DeleteTopicsRequest, TopicName};
+use std::collections::BTreeMap;
+use transport::wire::queues::PartClaim;
 use transport::wire::{tagged, text};
 
 pub const TIMEOUT_MS: i32 = 30_000;
@@ -30,6 +32,22 @@ pub fn creatable(
         .with_num_partitions(partitions.unwrap_or(-1))
         .with_replication_factor(replicas.unwrap_or(-1))
         .with_configs(configs.iter().map(config).collect())
+}
+
+/// The tagged fields that make a topic a part of a queue.
+pub fn claim_field(claim: Option<&PartClaim>) -> BTreeMap<i32, Bytes> {
+    claim.iter().map(|claim| (tagged::OWNER, serde_json::json!(claim).to_string().into())).collect()
+}
+
+/// The controller's reason against creating a topic, which Metadata lacks.
+pub(crate) async fn check_name(cluster: &mut ClusterClient, topic: &str) -> Result<(), ClientError> {
+    let request = CreateTopicsRequest::default().with_topics(vec![creatable(topic, None, None, &[])]);
+    let request = request.with_timeout_ms(TIMEOUT_MS).with_validate_only(true);
+    let mut results = cluster.call(Destination::Controller, i16::MAX, &request).await?.topics.into_iter();
+    let Some(refused) = results.find(|it| it.error_code == ErrorCode::InvalidTopicException.code()) else {
+        return Ok(());
+    };
+    ClientError::check(&format!("topic {topic}"), refused.error_code, refused.error_message.as_deref())
 }
 
 /// Returns the number of new topics. With `if_missing`, the others may exist already.

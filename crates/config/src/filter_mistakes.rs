@@ -23,6 +23,8 @@ pub enum FilterMistake {
     Quotes,
     #[error("the only wildcard is a * at the end of a value")]
     Wildcard,
+    #[error("a word that is only #, %, >, + or ? is a wildcard of other brokers, but literal text here")]
+    ForeignWildcard,
     #[error("no key can match all conditions; write alternatives as key=a|b")]
     Contradiction,
 }
@@ -40,6 +42,20 @@ impl FilterMistake {
             let first = keys.next()?;
             keys.any(|other| are_disjoint(first, other)).then_some(FilterMistake::Contradiction)
         })
+    }
+
+    /// The form to write instead of a filter with this mistake.
+    pub fn advice(self, filter: &str) -> String {
+        let items = split_list(filter);
+        let values = items.iter().filter_map(|item| item.split_once('=')).flat_map(|(_, all)| all.split('|'));
+        let mut patterns = values.map(str::trim).filter_map(|value| Some((value, before_wildcard(value)?)));
+        match patterns.next().filter(|_| self == FilterMistake::ForeignWildcard) {
+            Some((value, start)) => format!(
+                "Write {start}* for all values that begin with '{start}', or {}* to match this very text.",
+                value.trim_end_matches('*')
+            ),
+            None => "Example: header.type=mail|sms,key!=test*".into(),
+        }
     }
 }
 
@@ -82,8 +98,10 @@ fn in_value(value: &str) -> Option<FilterMistake> {
     // Such as the id of an email.
     let is_in_angles = value.starts_with('<') && !value.starts_with("<>") && value.ends_with(['>', '*']);
     let is_foreign_pattern = text.starts_with('^')
-        || text.strip_suffix(['%', '$']).is_some_and(|start| start.ends_with(char::is_alphabetic));
-    if value.starts_with(COMPARISONS) && !is_in_angles || value.starts_with("NOT ") {
+        || value.strip_suffix(['%', '$']).is_some_and(|start| start.ends_with(char::is_alphabetic));
+    if before_wildcard(value).is_some() {
+        Some(FilterMistake::ForeignWildcard)
+    } else if value.starts_with(COMPARISONS) && !is_in_angles && value != ">*" || value.starts_with("NOT ") {
         Some(FilterMistake::Operator)
     } else if has_connective(value) {
         Some(FilterMistake::Separator)
@@ -92,6 +110,23 @@ fn in_value(value: &str) -> Option<FilterMistake> {
     } else {
         (text.contains('*') || is_foreign_pattern).then_some(FilterMistake::Wildcard)
     }
+}
+
+/// The text before a word that is a wildcard in RabbitMQ, MQTT, NATS, ActiveMQ or SQL. A `*` right behind a word shows
+/// that its author knows this syntax.
+fn before_wildcard(value: &str) -> Option<&str> {
+    const SEPARATORS: [char; 3] = ['.', '/', ':'];
+    if value.strip_suffix('*').is_some_and(|start| !start.ends_with(SEPARATORS)) {
+        return None;
+    }
+    let mut start = 0;
+    for word in value.split(SEPARATORS) {
+        if ["#", "%", ">", "+", "?"].contains(&word) {
+            return Some(&value[..start]);
+        }
+        start += word.len() + 1;
+    }
+    None
 }
 
 fn is_quoted(text: &str) -> bool {
@@ -157,6 +192,19 @@ mod tests {
         assert_all(Some(Quotes), &["key='a'", "key=\"a|b\"", "key=a|'b'", "key=(a|b)", "header.'n'=5"]);
         assert_all(Some(Wildcard), &["key=*a", "key=a*b", "key=*a*", "key=^a", "key=a%", "header.*=a"]);
         assert_all(Some(Contradiction), &["key=a,key=b", "key=a*|b,header.n=5,key=c*"]);
+    }
+
+    #[test]
+    fn the_wildcard_of_another_broker_is_refused_with_the_form_that_works() {
+        assert_all(Some(ForeignWildcard), &["key=#", "key=a|order.#", "key=order.%", "key=order.>", "key=>"]);
+        assert_all(Some(ForeignWildcard), &["key=a/+/b", "key=a/#", "key=#.eu", "key=a.#.*", "key!=a:?"]);
+        let advice =
+            "Write order.* for all values that begin with 'order.', or order.#* to match this very text.";
+        assert_eq!(ForeignWildcard.advice("header.type=a, key=b|order.#"), advice);
+        assert_all(
+            None,
+            &["key=order.#*", "key=#*", "key=>*", "key=C#", "key=#42", "key=+4930", "key=a.b+c", "key=a%*"],
+        );
     }
 
     #[test]

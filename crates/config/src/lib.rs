@@ -97,8 +97,8 @@ pub use topic::{
     may_have_remote_segments, schedule_target,
 };
 pub use topic_names::{
-    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, has_internal_name, is_coordinator_topic,
-    stays_on_disk,
+    OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, dead_letter_name, has_internal_name,
+    is_coordinator_topic, sqs_dead_letter_name, sqs_schedule_name, stays_on_disk,
 };
 pub use topic_policy::{
     Compatibility, FeaturePair, LimitConflict, RetentionLimits, TopicFeature, TopicPolicy,

@@ -26,3 +26,18 @@ pub fn is_coordinator_topic(name: &str) -> bool {
 pub fn has_internal_name(name: &str) -> bool {
     name.starts_with("__")
 }
+
+/// The default dead-letter topic of `drave queue create`.
+pub fn dead_letter_name(queue: &str) -> String {
+    format!("dlq.{queue}")
+}
+
+/// The dead-letter topic of a queue from CreateQueue, unless its redrive policy names another queue.
+pub fn sqs_dead_letter_name(queue: &str) -> String {
+    format!("dlq.sqs.{queue}")
+}
+
+/// The schedule topic for the messages that SQS clients send to a queue with a delay.
+pub fn sqs_schedule_name(queue: &str) -> String {
+    format!("delay.sqs.{queue}")
+}

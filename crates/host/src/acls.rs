@@ -28,6 +28,11 @@ pub fn refusal(
     match image.acls.check(kind, name, requester) {
         AclVerdict::Allowed => None,
         AclVerdict::NoAcls if settings.allows_without_acl => None,
+        AclVerdict::NoAcls | AclVerdict::NoMatch
+            if crate::queue_rights::follow(image, requester, kind, name) =>
+        {
+            None
+        }
         verdict => Some(verdict),
     }
 }

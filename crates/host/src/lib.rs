@@ -12,6 +12,9 @@ pub mod copy_permission;
 pub mod leader_calls;
 pub mod metadata_wait;
 pub mod private_call;
+pub mod queue_rights;
 pub mod steps;
+#[cfg(test)]
+mod testing;
 
 pub use broker::{DEFAULT_BACKUP_RETENTION, LocalBroker, backup_broker, lowest_broker};

@@ -138,6 +138,8 @@ commands! {
     48, 1, DistrustMetadata;
     49, 1, ReportLogs;
     50, 1, ReportCrashedLogs;
+    51, 1, CreateQueueParts;
+    52, 1, EditQueueRecord;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

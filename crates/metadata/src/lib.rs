@@ -30,6 +30,7 @@ mod machine;
 pub mod merge;
 mod metadata;
 pub mod principals;
+pub mod queue_records;
 mod secrets;
 #[cfg(test)]
 mod tests;

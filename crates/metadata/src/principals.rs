@@ -2,9 +2,11 @@
 //!
 //! They are stored among the values of the topic or group, so that they change in the same entry as its settings, and
 //! are deleted and restored with them. Their keys are not in the table of settings: clients can neither set nor
-//! describe them as settings. A mirror asks for them with a tagged field.
+//! describe them as settings. A mirror asks for them with a tagged field. The functions that separate them from
+//! the settings include the [records of queues](crate::queue_records).
 
 use crate::merge::{MergeStep, merge};
+use crate::queue_records;
 use config::{GroupSetting, Overrides, SCHEDULE_TARGET};
 use serde::{Deserialize, Serialize};
 
@@ -75,11 +77,13 @@ pub fn without_principals(values: &Overrides) -> Overrides {
 }
 
 pub fn only_principals(values: &Overrides) -> Overrides {
-    PRINCIPAL_KEYS.iter().filter_map(|key| Some((key.to_string(), values.get(*key)?.clone()))).collect()
+    let principals =
+        PRINCIPAL_KEYS.iter().filter_map(|key| Some((key.to_string(), values.get(*key)?.clone())));
+    principals.chain(queue_records::lasting(values)).collect()
 }
 
 pub fn is_principal_key(key: &str) -> bool {
-    PRINCIPAL_KEYS.contains(&key)
+    PRINCIPAL_KEYS.contains(&key) || queue_records::is_record(key)
 }
 
 /// Whether a mirror could not learn a principal. With an authorizer, the copies wait until the target is set again.
@@ -109,8 +113,9 @@ pub(crate) fn mirrored_principals(
     last: &Overrides,
     merged: &Overrides,
 ) -> Overrides {
+    let records = queue_records::lasting(source);
     if copy_target(merged).is_none() {
-        return Overrides::new();
+        return records;
     }
     let follows = |key: &str| merge(source.get(key), local.get(key), last.get(key)) == MergeStep::Follow;
     let is_shared = |key: &str| merged.get(key) == source.get(key);
@@ -133,7 +138,7 @@ pub(crate) fn mirrored_principals(
     let is_other = of_ttl != of_target || source.get(TTL_PRINCIPAL) == of_ttl.as_ref();
     let of_ttl = of_ttl.filter(|_| is_other && merged.get(TTL).is_some_and(|ttl| is_limited(ttl)));
     let principals = PRINCIPAL_KEYS.into_iter().zip([of_target, of_ttl]);
-    principals.filter_map(|(key, principal)| Some((key.to_owned(), principal?))).collect()
+    principals.filter_map(|(key, principal)| Some((key.to_owned(), principal?))).chain(records).collect()
 }
 
 /// Adds the principals to the validated `values` that replace the `stored` ones. `is_set` tells whether the request
@@ -144,6 +149,8 @@ pub(crate) fn with_principals(
     requester: Option<&ConfigRequester>,
     is_set: impl Fn(&str) -> bool,
 ) -> Overrides {
+    let records = stored.iter().filter(|(key, _)| queue_records::is_record(key));
+    values.extend(records.map(|(key, value)| (key.clone(), value.clone())));
     if copy_target(&values).is_none() {
         return values;
     }

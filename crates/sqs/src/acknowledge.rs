@@ -64,7 +64,7 @@ async fn known(call: &SqsCall<'_>, queue: &SqsQueue, receipt: LeaseReceipt) -> S
         return Ok(receipt);
     }
     call.catch_up().await?;
-    is_in(&queue.renewed(&call.image())?)
+    is_in(&queue.renewed_with_group(&call.image())?)
         .then_some(receipt)
         .ok_or_else(|| SqsCode::ReceiptHandleIsInvalid.because(NO_MESSAGE))
 }

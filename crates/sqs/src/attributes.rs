@@ -1,22 +1,24 @@
 //! GetQueueAttributes and SetQueueAttributes. The attributes that can be set are settings of the queue's group,
-//! except for those of FIFO queues.
+//! except for those for sending and of FIFO queues, which belong to its topic.
 
 use crate::call::{SqsCall, SqsReply, reply};
 use crate::caller::{check_partition, offline};
 use crate::error::{SqsCode, SqsError, SqsResult};
 use crate::fifo::FifoAttributes;
 use crate::message::{MAX_BYTES, MAX_DELAY_SECONDS};
-use crate::queue::{DELAY, FOR_SENDING, MAX_SIZE, SqsQueue, VISIBILITY_TIMEOUT, WAIT, arn_of, by_leader};
+use crate::queue::{DELAY, MAX_SIZE, SqsQueue, VISIBILITY_TIMEOUT, WAIT, arn_of, by_leader, topic_key};
 use crate::redrive;
 use crate::request::{SqsRequest, names, pairs};
 use client::{ClientError, ClusterClient, ConfigOwner, PlannedResource};
 use config::{GroupSetting, MAX_RECEIVES, RedrivePolicy, TopicSetting};
 use metadata::change::Operation;
+use metadata::features::records_queues;
 use metadata::image::TopicImage;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use transport::wire::leases::{LeaseAction, LeaseRequest, MAX_DURATION_MS, MAX_WAIT_MS};
+use transport::wire::queues::PartClaim;
 
 const TTL: &str = GroupSetting::SHARE_TTL_MS.name;
 const SIZE: &str = "MaximumMessageSize";
@@ -101,10 +103,11 @@ fn unknown(name: &str) -> SqsError {
 }
 
 impl QueueAttributes {
-    /// The group settings for a queue whose size limit is `present_size`. An unchanged limit is left out.
-    pub fn settings(&self, present_size: usize) -> Vec<(&'static str, String)> {
-        let numbers =
-            self.numbers.iter().filter(|(_, key, value)| (*key, *value) != (MAX_SIZE, present_size));
+    /// The group settings. An attribute for sending is left out if it has its `present` value, so that it needs no
+    /// permission on the topic.
+    pub fn settings(&self, present: &dyn Fn(&str) -> usize) -> Vec<(&'static str, String)> {
+        let is_new = |key, value| topic_key(key).is_none() || present(key) != value;
+        let numbers = self.numbers.iter().filter(|(_, key, value)| is_new(*key, *value));
         let policy = self.redrive.iter().flatten().flat_map(redrive::settings);
         numbers.map(|(_, key, value)| (*key, value.to_string())).chain(policy).collect()
     }
@@ -119,7 +122,7 @@ impl QueueAttributes {
 
     /// They belong to the topic, so a client can only repeat their values under the name of a group.
     fn remove_those_for_sending(&mut self, queue: &SqsQueue) -> SqsResult<()> {
-        let numbers = self.numbers.extract_if(.., |(_, key, _)| FOR_SENDING.contains(key)).collect();
+        let numbers = self.numbers.extract_if(.., |(_, key, _)| topic_key(key).is_some()).collect();
         let for_sending = QueueAttributes { numbers, redrive: None, fifo: self.fifo.clone() };
         for_sending.difference(queue).map_or(Ok(()), |name| {
             let why = format!("{name} applies to all groups of queue {}: set it there", queue.topic_name());
@@ -136,6 +139,16 @@ impl QueueAttributes {
     }
 }
 
+/// Removes the attributes for sending from the settings of a group, and returns them as those of the topic.
+pub(crate) fn take_topic_settings(values: &mut Vec<(&'static str, String)>) -> Vec<(&'static str, String)> {
+    let taken = values.extract_if(.., |(key, _)| topic_key(key).is_some());
+    taken.filter_map(|(key, value)| Some((topic_key(key)?, value))).collect()
+}
+
+fn owned(values: Vec<(&str, String)>) -> Vec<(String, String)> {
+    values.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
+}
+
 pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> SqsResult<()> {
     let mut wanted = to_set(request)?;
     if request.attributes.as_ref().is_none_or(|attributes| attributes.0.is_empty()) {
@@ -143,7 +156,10 @@ pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
     }
     call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     call.catch_up().await?;
-    let queue = queue.renewed(&call.image())?;
+    let (mut queue, has_topic_keys) = (queue.renewed(&call.image())?, records_queues(&call.image()));
+    if wanted.redrive.is_some() || wanted.numbers.iter().any(|(_, key, _)| topic_key(key).is_none()) {
+        queue = queue.with_group()?;
+    }
     wanted.fifo.check(queue.is_fifo(), &queue.topic_settings, wanted.has_delay())?;
     if queue.has_group_name() {
         wanted.remove_those_for_sending(&queue)?;
@@ -161,18 +177,18 @@ pub async fn set(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
                 queue.topic_name()
             )));
         }
-        let changes = wanted.fifo.changes(&queue.topic_settings).into_iter();
-        let of_topic = Vec::from_iter(changes.map(|(_, key, value)| (key.to_owned(), value)));
+        let mut values = wanted.settings(&|key| queue.number(key));
+        let mut of_topic = if has_topic_keys { take_topic_settings(&mut values) } else { vec![] };
+        of_topic.extend(wanted.fifo.changes(&queue.topic_settings).into_iter().map(|(_, key, value)| (key, value)));
         if !of_topic.is_empty() {
-            cluster.set_configs(ConfigOwner::Topic, queue.topic_name(), &of_topic, &[]).await?;
+            cluster.set_configs(ConfigOwner::Topic, queue.topic_name(), &owned(of_topic), &[]).await?;
         }
-        let (mut values, mut reset) = (wanted.settings(queue.setting(GroupSetting::SQS_MAX_MESSAGE_BYTES)), vec![]);
         if wanted.redrive == Some(None) && queue.redrive_policy().is_some() {
-            values.push(redrive::own_dead_letter_topic(cluster, queue.topic_name()).await?);
-            reset.push(MAX_RECEIVES.to_owned());
+            let claim = PartClaim { queue: queue.topic_name().to_owned(), group: Some(queue.group.clone()) };
+            values.push(redrive::own_dead_letter_topic(cluster, &claim).await?);
+            return Ok(cluster.set_claiming(&claim, &owned(values), &[MAX_RECEIVES.to_owned()]).await?);
         }
-        let values = Vec::from_iter(values.into_iter().map(|(key, value)| (key.to_owned(), value)));
-        Ok(cluster.set_configs(ConfigOwner::Group, &queue.group, &values, &reset).await?)
+        Ok(cluster.set_configs(ConfigOwner::Group, &queue.group, &owned(values), &[]).await?)
     })
     .await
 }
@@ -212,7 +228,7 @@ pub async fn get(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -> S
         values.insert(DELAYED, count(call, &queue, LeaseAction::CountScheduled).await?.0.to_string());
     }
     if is_wanted(SIZE) {
-        let limit = queue.setting(GroupSetting::SQS_MAX_MESSAGE_BYTES);
+        let limit = queue.number(MAX_SIZE);
         let room =
             call.administer(async move |cluster| max_size_in(cluster, queue.topic_name()).await).await?;
         values.insert(SIZE, room.min(limit).to_string());

@@ -69,7 +69,7 @@ impl SqsCall<'_> {
     }
 
     pub(crate) async fn queue_named(&self, name: &str) -> SqsResult<SqsQueue> {
-        if self.image().topics.by_name(name).is_none()
+        if !fan_out::names_topic(self, name)
             && let Some(queue) = Box::pin(self.group_named(name)).await?
         {
             return Ok(queue);

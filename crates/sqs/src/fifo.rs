@@ -7,13 +7,13 @@ pub(crate) use attributes::FifoAttributes;
 use crate::call::SqsCall;
 use crate::error::{SqsCode, SqsResult};
 use crate::message::{OutgoingMessage, SentMessage};
-use crate::queue::{DELAY, SqsQueue};
+use crate::queue::SqsQueue;
 use crate::request::{SqsParameters, required};
 use crate::send::batch_of;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use common::types::Offset;
-use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER, TopicSetting};
+use config::{ORDER_BY_KEY, SHARE_ORDER, TopicSetting};
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use std::borrow::Cow;
 use transport::wire::deduplication::StoredMessage;
@@ -32,9 +32,9 @@ impl FifoRules {
         if !queue.is_fifo() {
             return Ok(None);
         }
-        if !queue.setting(GroupSetting::SQS_DELAY_MS).is_zero() {
+        if !queue.delay().is_zero() {
             return Err(SqsCode::UnsupportedOperation
-                .because(format!("a FIFO queue cannot delay its messages: reset {DELAY} of its group")));
+                .because("a FIFO queue cannot delay its messages: set its DelaySeconds to 0"));
         }
         Ok(Some(FifoRules {
             hashes_bodies: TopicSetting::FIFO_CONTENT_DEDUPLICATION_ENABLE.is_on(&*queue.topic_settings),

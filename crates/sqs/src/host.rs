@@ -73,11 +73,6 @@ pub trait SqsUser: HostBroker {
         false
     }
 
-    /// Whether the user has AlterConfigs on the topic. Nothing is logged.
-    fn may_configure(&self, _topic: &str) -> bool {
-        false
-    }
-
     /// Whether the user has Read on the topic. Nothing is logged.
     fn may_read(&self, topic: &str) -> bool {
         self.may_see(topic)

@@ -5,18 +5,21 @@ use crate::call::{SqsCall, SqsReply, reply, retry_backoff};
 use crate::error::{SqsCode, SqsResult};
 use crate::fan_out;
 use crate::message::MAX_BYTES;
-use crate::queue::{SqsQueue, listed_groups};
+use crate::queue::{MAX_SIZE, SqsQueue};
 use crate::redrive;
 use crate::request::{SqsRequest, is_plain_name, within};
 use crate::tags::{self, TAGS};
 use client::{
     ClientError, ClusterClient, FIFO_SUFFIX, FOREVER, NamedPartition, OffsetAt, QueueInventory, QueuePlan,
-    QueueRemoval, QueueSpec, sqs_dead_letter_name, topics,
+    QueueRemoval, QueueSpec, topics,
 };
 use common::types::ErrorCode;
-use config::{DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET, TopicSetting};
+use config::{
+    DEAD_LETTER_TOPIC, Overrides, QUEUE_GROUPS, SCHEDULE_TARGET, TopicSetting, sqs_dead_letter_name,
+};
 use metadata::MetadataImage;
 use metadata::change::Operation;
+use metadata::features::records_queues;
 use metadata::image::{ConfigResource, TopicImage};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 use transport::wire::leases::LeaseAction;
+use transport::wire::queues::PartClaim;
 
 /// AWS's default for `MessageRetentionPeriod`.
 const RETENTION: Duration = Duration::from_hours(4 * 24);
@@ -46,7 +50,11 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
             if let Some(Some(policy)) = &wanted.redrive {
                 redrive::check(call, (name, wanted.fifo.asks_for_fifo()), name, policy).await?;
             }
-            let mut settings = wanted.settings(MAX_BYTES);
+            let mut settings = wanted.settings(&|key| if key == MAX_SIZE { MAX_BYTES } else { 0 });
+            if records_queues(&call.image()) {
+                let of_topic = attributes::take_topic_settings(&mut settings);
+                settings.extend(of_topic);
+            }
             settings.extend((!tags.is_empty()).then(|| (TAGS, tags::items(&tags).join(","))));
             settings.extend(
                 wanted.fifo.changes(&Overrides::new()).into_iter().map(|(_, key, value)| (key, value)),
@@ -60,7 +68,7 @@ pub async fn create(call: &SqsCall<'_>, request: &SqsRequest) -> SqsReply {
         // The comparisons would reveal the settings of another user's group.
         call.require_on_group(Operation::Describe, &queue.group)?;
     }
-    if queue.has_group_name() && queue.is_first_group() {
+    if queue.has_group_name() && queue.is_polled_group() {
         // ListQueues omits this name, so Celery declares the queue, with attributes that nobody has chosen.
         return reply(&json!({ "QueueUrl": call.url_of(name) }));
     }
@@ -184,14 +192,19 @@ pub(crate) async fn schedule_of(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResu
         return Ok(schedule);
     }
     let (name, target) = (queue.schedule_name(), queue.topic.clone());
+    let is_claimable = records_queues(&call.image());
     call.administer(async move |cluster| {
-        let bytes = max_batch_bytes(cluster, &target.name).await?;
-        let settings =
-            [(SCHEDULE_TARGET.into(), target.name.clone()), (TopicSetting::MAX_MESSAGE_BYTES.name.into(), bytes.to_string())];
+        let mut settings = vec![(SCHEDULE_TARGET.into(), target.name.clone())];
+        // The broker chooses the settings of a claimed topic.
+        if !is_claimable {
+            let bytes = max_batch_bytes(cluster, &target.name).await?;
+            settings.push((TopicSetting::MAX_MESSAGE_BYTES.name.into(), bytes.to_string()));
+        }
         // A reassignment adds replicas for a while.
         let replicas = target.partitions().map(|partition| partition.replicas.len() as i16).min();
         let topic = topics::creatable(&name, Some(target.partition_count()), replicas, &settings);
-        Ok(topics::create(cluster, vec![topic], true).await?)
+        let claim = topics::claim_field(Some(&PartClaim { queue: target.name.clone(), group: None }));
+        Ok(topics::create(cluster, vec![topic.with_unknown_tagged_fields(claim)], true).await?)
     })
     .await
     .map_err(|error| {
@@ -225,7 +238,7 @@ pub(crate) async fn list_sources(call: &SqsCall<'_>, queue: SqsQueue, request: &
     let _ = call.catch_up().await;
     let sources = redrive::sources(call, queue.topic_name()).await?;
     let is_visible = |it: &&SqsQueue| {
-        call.user().may_see(it.topic_name()) && (it.is_first_group() || call.user().may_see_group(&it.group))
+        call.user().may_see(it.topic_name()) && (it.is_polled_group() || call.user().may_see_group(&it.group))
     };
     let names = sources.iter().filter(is_visible).map(SqsQueue::listed_name);
     page(call, request, json!({ "queueUrls": [] }), "queueUrls", names.collect())
@@ -338,15 +351,12 @@ pub async fn delete(call: &SqsCall<'_>, queue: SqsQueue) -> SqsResult<()> {
         call.require_on_group(Operation::Delete, &queue.group)?;
         call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     }
-    let may_save = is_last && call.user().may_configure(queue.topic_name());
     call.administer(async move |cluster| {
         let inventory = if is_last { inventory_without_claims(&image, &queue) } else { inventory_of(&image) };
         let mut removal =
             QueueRemoval::prepare(cluster, &inventory, queue.topic_name(), &queue.group).await?;
-        if may_save {
-            // Without it, `drave topic restore` says what is missing.
-            let _ = timeout(PROOF_TIMEOUT, removal.save_group(cluster, &inventory, queue.topic_name())).await;
-        }
+        // Without it, `drave topic restore` says what is missing.
+        let _ = timeout(PROOF_TIMEOUT, removal.save(cluster, &inventory, queue.topic_name())).await;
         topics::delete(cluster, &names, false).await?;
         // A user without permissions on the dead-letter topic can still delete the queue.
         let _ = timeout(PROOF_TIMEOUT, delete_empty_dead_letters(cluster, &inventory, &mut removal)).await;
@@ -367,7 +377,7 @@ pub async fn delete_group(cluster: &mut ClusterClient, removal: &QueueRemoval) -
 pub(crate) fn inventory_without_claims(image: &MetadataImage, queue: &SqsQueue) -> QueueInventory {
     let mut inventory = inventory_of(image);
     for name in image.configs.queues_listing(&queue.group).filter(|name| *name != queue.topic_name()) {
-        let others = Vec::from_iter(listed_groups(image, name).filter(|group| *group != queue.group));
+        let others = Vec::from_iter(image.configs.queue_groups(name).filter(|group| *group != queue.group));
         if let Some(own) = inventory.topics.get_mut(name) {
             Arc::make_mut(own).insert(QUEUE_GROUPS.to_owned(), others.join(","));
         }

@@ -95,13 +95,13 @@ fn tasks_of(image: &MetadataImage, queue: &SqsQueue) -> Vec<MoveTask> {
 /// The tasks for a client. One whose broker is fenced fails first, so that it stays failed if the broker returns.
 async fn current_tasks(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<MoveTask>> {
     let image = call.image();
-    let tasks = tasks_of(&image, &queue.renewed(&image)?);
+    let tasks = tasks_of(&image, &queue.renewed_with_group(&image)?);
     let Some(lost) = tasks.iter().find(|it| it.is_active() && epoch_of(&image, it.broker.0).is_none()) else {
         return Ok(tasks);
     };
     store_as_broker(call.broker, queue, CANCELLED, lost.loss_mark()).await;
     let image = call.image();
-    Ok(tasks_of(&image, &queue.renewed(&image)?))
+    Ok(tasks_of(&image, &queue.renewed_with_group(&image)?))
 }
 
 async fn store(call: &SqsCall<'_>, queue: &SqsQueue, key: &str, value: String) -> SqsResult<()> {
@@ -131,7 +131,7 @@ fn tasks_with(image: &MetadataImage, queue: &SqsQueue, task: &MoveTask) -> Strin
 
 async fn store_task(call: &SqsCall<'_>, queue: &SqsQueue, task: &MoveTask) -> SqsResult<()> {
     let image = call.image();
-    store(call, queue, TASKS, tasks_with(&image, &queue.renewed(&image)?, task)).await
+    store(call, queue, TASKS, tasks_with(&image, &queue.renewed_with_group(&image)?, task)).await
 }
 
 impl MoveTask {
@@ -184,7 +184,7 @@ pub async fn start(call: &SqsCall<'_>, broker: Box<dyn SqsBroker>, request: &Sqs
     let rate =
         within("MaxNumberOfMessagesPerSecond", request.max_number_of_messages_per_second, 1..=MAX_RATE)?;
     call.catch_up().await?;
-    let source = queue_in(call, "SourceArn", &request.source_arn).await?;
+    let source = queue_in(call, "SourceArn", &request.source_arn).await?.with_group()?;
     let destination = match request.destination_arn.as_deref() {
         None | Some("") => None,
         Some(_) => Some(queue_in(call, "DestinationArn", &request.destination_arn).await?),

@@ -2,18 +2,23 @@
 
 use crate::error::{SqsCode, SqsError, SqsResult};
 use config::{
-    GroupSetting, Overrides, QUEUE_GROUPS, RedrivePolicy, Scope, TypedKey, has_share_settings,
+    GroupSetting, Overrides, RedrivePolicy, Scope, TopicSetting, TypedKey, has_share_settings,
     schedule_target,
 };
 use metadata::MetadataImage;
 use metadata::image::{ConfigResource, TopicImage};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// URLs and ARNs need one. That of a request is ignored.
 pub(crate) const ACCOUNT: &str = "123456789012";
 pub const DELAY: &str = GroupSetting::SQS_DELAY_MS.name;
 pub(crate) const MAX_SIZE: &str = GroupSetting::SQS_MAX_MESSAGE_BYTES.name;
-pub(crate) const FOR_SENDING: [&str; 2] = [DELAY, MAX_SIZE];
+/// The attributes for sending, as settings of a group and of the topic.
+const FOR_SENDING: [(&str, &str); 2] = [
+    (DELAY, TopicSetting::QUEUE_SQS_DELAY_MS.name),
+    (MAX_SIZE, TopicSetting::QUEUE_SQS_MAX_MESSAGE_BYTES.name),
+];
 pub(crate) const VISIBILITY_TIMEOUT: &str = GroupSetting::SQS_VISIBILITY_TIMEOUT_MS.name;
 pub const WAIT: &str = GroupSetting::SQS_WAIT_MS.name;
 
@@ -26,20 +31,18 @@ pub(crate) struct SqsQueue {
     pub topic_settings: Arc<Overrides>,
     pub group: String,
     group_settings: Arc<Overrides>,
-    /// Set if the client has named the group instead of the topic.
-    first: Option<FirstGroup>,
+    /// The client has named the group instead of the topic.
+    has_group_name: bool,
+    /// `None` if the topic no longer lists that group.
+    polled: Option<PolledGroup>,
 }
 
-/// The group that SQS clients reach under the topic's name. It has the attributes for sending.
+/// The group from which SQS clients receive under the topic's name. Its attributes for sending apply, unless the topic
+/// has its own.
 #[derive(Clone)]
-struct FirstGroup {
+struct PolledGroup {
     name: String,
     settings: Arc<Overrides>,
-}
-
-pub fn listed_groups<'a>(image: &'a MetadataImage, topic: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    let listed = image.configs.get(&ConfigResource::topic(topic), QUEUE_GROUPS).unwrap_or_default();
-    listed.split(',').map(str::trim).filter(|group| !group.is_empty())
 }
 
 /// The listed groups whose settings show them to be share groups. Starting another one as a share group could lock out
@@ -48,9 +51,16 @@ pub fn share_groups<'a>(
     image: &'a MetadataImage,
     topic: &str,
 ) -> impl Iterator<Item = (&'a str, &'a Arc<Overrides>)> + use<'a> {
-    listed_groups(image, topic)
+    image
+        .configs
+        .queue_groups(topic)
         .filter_map(|group| Some((group, image.configs.of(&ConfigResource::group(group))?)))
         .filter(|(_, own)| has_share_settings(own))
+}
+
+/// The setting of the topic for a group's attribute for sending.
+pub(crate) fn topic_key(group_key: &str) -> Option<&'static str> {
+    FOR_SENDING.into_iter().find(|(key, _)| *key == group_key).map(|(_, key)| key)
 }
 
 pub fn missing(name: &str, why: &str) -> SqsError {
@@ -61,7 +71,9 @@ impl SqsQueue {
     /// The queue with the name of a topic.
     pub fn find(image: &MetadataImage, name: &str) -> SqsResult<SqsQueue> {
         let topic = image.topics.by_name(name).ok_or_else(|| missing(name, ""))?;
-        let (group, settings) = share_groups(image, name).next().ok_or_else(|| {
+        let polled =
+            share_groups(image, name).find(|(group, _)| image.configs.polled_group(name) == Some(group));
+        let (group, settings) = polled.or_else(|| share_groups(image, name).next()).ok_or_else(|| {
             missing(name, ": to give the topic of this name a share group, run drave queue create")
         })?;
         let topic_settings =
@@ -71,7 +83,9 @@ impl SqsQueue {
             topic_settings,
             group: group.to_owned(),
             group_settings: settings.clone(),
-            first: None,
+            has_group_name: false,
+            polled: polled
+                .map(|(name, settings)| PolledGroup { name: name.into(), settings: settings.clone() }),
         })
     }
 
@@ -79,8 +93,12 @@ impl SqsQueue {
     pub fn of_group(image: &MetadataImage, topic: &str, group: &str) -> Option<SqsQueue> {
         let (_, settings) = share_groups(image, topic).find(|(listed, _)| *listed == group)?;
         let whole = SqsQueue::find(image, topic).ok()?;
-        let first = Some(FirstGroup { name: whole.group, settings: whole.group_settings });
-        Some(SqsQueue { group: group.to_owned(), group_settings: settings.clone(), first, ..whole })
+        Some(SqsQueue {
+            group: group.to_owned(),
+            group_settings: settings.clone(),
+            has_group_name: true,
+            ..whole
+        })
     }
 
     /// The same queue in newer metadata.
@@ -89,6 +107,11 @@ impl SqsQueue {
             return SqsQueue::find(image, self.topic_name());
         }
         SqsQueue::of_group(image, self.topic_name(), &self.group).ok_or_else(|| missing(&self.group, ""))
+    }
+
+    /// Likewise, for work on the group.
+    pub(crate) fn renewed_with_group(&self, image: &MetadataImage) -> SqsResult<SqsQueue> {
+        self.renewed(image)?.with_group()
     }
 
     /// The name by which the client knows it.
@@ -101,21 +124,34 @@ impl SqsQueue {
     }
 
     pub(crate) fn has_group_name(&self) -> bool {
-        self.first.is_some()
+        self.has_group_name
     }
 
     /// Whether the topic's name leads to the same group.
-    pub(crate) fn is_first_group(&self) -> bool {
-        self.first.as_ref().is_none_or(|first| first.name == self.group)
+    pub(crate) fn is_polled_group(&self) -> bool {
+        self.polled.as_ref().is_some_and(|polled| polled.name == self.group)
+    }
+
+    /// Refuses the topic's name if its group has gone: its workers must not take the messages of another one.
+    pub(crate) fn with_group(self) -> SqsResult<SqsQueue> {
+        if self.has_group_name || self.is_polled_group() {
+            return Ok(self);
+        }
+        Err(SqsCode::UnsupportedOperation.because(format!(
+            "the group that served the name {0} was removed: use the name of a group, or choose one with drave topic \
+             set {0} {1}=GROUP",
+            self.topic_name(),
+            TopicSetting::QUEUE_SQS_GROUP.name
+        )))
     }
 
     /// The name under which lists and dead letters show it.
     pub(crate) fn listed_name(&self) -> &str {
-        if self.is_first_group() { self.topic_name() } else { &self.group }
+        if self.is_polled_group() { self.topic_name() } else { &self.group }
     }
 
     pub(crate) fn has_other_groups(&self, image: &MetadataImage) -> bool {
-        listed_groups(image, self.topic_name()).any(|group| group != self.group)
+        image.configs.queue_groups(self.topic_name()).any(|group| group != self.group)
     }
 
     /// The value of the header `RECIPIENT` for a message to this group alone.
@@ -127,21 +163,25 @@ impl SqsQueue {
         config::is_fifo(&self.topic_settings)
     }
 
+    /// A setting of the group.
     pub fn setting<T>(&self, key: TypedKey<T>) -> T {
-        key.of(self.settings_with(key.name))
+        key.of(&*self.group_settings)
+    }
+
+    pub fn delay(&self) -> Duration {
+        Duration::from_millis(self.number(DELAY) as u64)
     }
 
     /// A numeric setting in its own unit, or 0 if it has no limit.
     pub fn number(&self, key: &str) -> usize {
-        let key = config::keys::find(Scope::Group, key);
-        let value = key
-            .and_then(|key| self.settings_with(key.name).get(key.name).map(|own| own.trim()).or(key.default));
+        let own = match topic_key(key) {
+            Some(of_topic) => {
+                self.topic_settings.get(of_topic).or_else(|| self.polled.as_ref()?.settings.get(key))
+            }
+            None => self.group_settings.get(key),
+        };
+        let value = own.map(|own| own.trim()).or_else(|| config::keys::find(Scope::Group, key)?.default);
         value.and_then(|value| value.parse().ok()).unwrap_or(0)
-    }
-
-    fn settings_with(&self, key: &str) -> &Overrides {
-        let first = self.first.as_ref().filter(|_| FOR_SENDING.contains(&key));
-        first.map_or(&self.group_settings, |it| &it.settings)
     }
 
     /// The group's own value, or else an empty text.
@@ -154,7 +194,7 @@ impl SqsQueue {
     }
 
     pub(crate) fn schedule_name(&self) -> String {
-        client::sqs_schedule_name(self.topic_name())
+        config::sqs_schedule_name(self.topic_name())
     }
 
     /// `None` also if the topic of that name has another purpose.

@@ -150,7 +150,7 @@ impl Poll<'_> {
                     Box::pin(self.call.prepare_retry(&self.queue, error)).await?
                 }
             }
-            self.queue = self.queue.renewed(&self.call.image())?;
+            self.queue = self.queue.renewed_with_group(&self.call.image())?;
         }
     }
 
@@ -167,7 +167,7 @@ impl Poll<'_> {
         };
         let (mut images, mut is_in_doubt) = (call.broker.metadata().watch(), false);
         loop {
-            let queue = self.queue.renewed(&images.borrow_and_update())?;
+            let queue = self.queue.renewed_with_group(&images.borrow_and_update())?;
             if (queue.topic.id, &queue.group) != (self.queue.topic.id, &self.queue.group) {
                 // The watch belongs to the earlier queue of this name.
                 return Ok(None);

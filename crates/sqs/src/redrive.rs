@@ -3,11 +3,12 @@
 use crate::call::{SqsCall, retry_backoff};
 use crate::error::{SqsCode, SqsResult};
 use crate::queue::{SqsQueue, arn_of, name_in, share_groups};
-use client::{ClusterClient, QueuePlan, sqs_dead_letter_name};
-use config::{DEAD_LETTER_TOPIC, GroupSetting, MAX_RECEIVES, Overrides, RedrivePolicy};
+use client::{ClusterClient, QueuePlan};
+use config::{DEAD_LETTER_TOPIC, GroupSetting, MAX_RECEIVES, Overrides, RedrivePolicy, sqs_dead_letter_name};
 use metadata::change::Operation;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
+use transport::wire::queues::PartClaim;
 
 const TARGET: &str = "deadLetterTargetArn";
 const COUNT: &str = "maxReceiveCount";
@@ -97,11 +98,11 @@ pub async fn check(
 /// Provides the topic for the dead letters of a queue that loses its policy, and returns the group setting for it.
 pub(crate) async fn own_dead_letter_topic(
     cluster: &mut ClusterClient,
-    queue: &str,
+    claim: &PartClaim,
 ) -> SqsResult<(&'static str, String)> {
-    let name = sqs_dead_letter_name(queue);
+    let name = sqs_dead_letter_name(&claim.queue);
     let backoff = retry_backoff();
-    while !QueuePlan::dead_letter_topic(cluster, queue, &name).await?.apply(cluster).await? {
+    while !QueuePlan::dead_letter_topic(cluster, claim.clone(), &name).await?.apply(cluster).await? {
         backoff.wait().await;
     }
     Ok((DEAD_LETTER_TOPIC, name))

@@ -7,12 +7,11 @@ use crate::fifo::{self, FifoRules};
 use crate::manage::schedule_of;
 use crate::message::{MAX_BYTES, OutgoingMessage, SentMessage};
 use crate::producer::LentProducer;
-use crate::queue::{SqsQueue, by_leader, grouped};
+use crate::queue::{MAX_SIZE, SqsQueue, by_leader, grouped};
 use crate::request::SqsParameters;
 use client::{ClientError, partition_of};
 use common::seam::Clock;
 use common::types::{ErrorCode, TopicPartition, Uuid};
-use config::GroupSetting;
 use futures_util::future::join_all;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
 use metadata::change::Operation;
@@ -46,8 +45,8 @@ pub async fn send<E: Sync>(
     too_large: SqsCode,
 ) -> SqsResult<Vec<SqsResult<SentMessage>>> {
     // One random number serves the whole batch.
-    let (random, delay) = (Uuid::new_v4().as_u128(), queue.setting(GroupSetting::SQS_DELAY_MS));
-    let (limit, fifo) = (queue.setting(GroupSetting::SQS_MAX_MESSAGE_BYTES), FifoRules::of(queue)?);
+    let (random, delay) = (Uuid::new_v4().as_u128(), queue.delay());
+    let (limit, fifo) = (queue.number(MAX_SIZE), FifoRules::of(queue)?);
     if let Some(fifo) = fifo {
         entries.iter().try_for_each(|entry| fifo.check(entry))?;
     }

@@ -258,9 +258,10 @@ impl Connection<'_> {
         request: &SqsRequest,
     ) -> SqsReply {
         let (queue, single, done) = (|| call.queue(request), slice::from_ref(request), |()| b"{}".to_vec());
+        let group = async || queue().await?.with_group();
         match action {
             SqsAction::ReceiveMessage => {
-                let queue = queue().await?;
+                let queue = group().await?;
                 self.polled.lock().add(queue.topic.id, &queue.group);
                 let key = (user.map(str::to_owned), queue.topic.id, queue.group.clone());
                 let watch = self.server.watches.get_or(key, Default::default);
@@ -280,11 +281,11 @@ impl Connection<'_> {
             }
             SqsAction::DeleteMessage | SqsAction::ChangeMessageVisibility => {
                 let change = if action == SqsAction::DeleteMessage { deletion } else { visibility };
-                acknowledge::apply(call, &queue().await?, single, change).await.remove(0).map(done)
+                acknowledge::apply(call, &group().await?, single, change).await.remove(0).map(done)
             }
             SqsAction::DeleteMessageBatch | SqsAction::ChangeMessageVisibilityBatch => {
                 let change = if action == SqsAction::DeleteMessageBatch { deletion } else { visibility };
-                let (queue, entries) = (queue().await?, batch::entries(request)?);
+                let (queue, entries) = (group().await?, batch::entries(request)?);
                 batch::respond(entries, acknowledge::apply(call, &queue, entries, change).await)
             }
             SqsAction::GetQueueUrl => {
@@ -300,12 +301,12 @@ impl Connection<'_> {
             SqsAction::ListDeadLetterSourceQueues => {
                 Box::pin(manage::list_sources(call, queue().await?, request)).await
             }
-            SqsAction::ListQueueTags => Box::pin(tags::list(call, queue().await?)).await,
-            SqsAction::TagQueue => Box::pin(tags::add(call, queue().await?, request)).await.map(done),
-            SqsAction::UntagQueue => Box::pin(tags::remove(call, queue().await?, request)).await.map(done),
+            SqsAction::ListQueueTags => Box::pin(tags::list(call, group().await?)).await,
+            SqsAction::TagQueue => Box::pin(tags::add(call, group().await?, request)).await.map(done),
+            SqsAction::UntagQueue => Box::pin(tags::remove(call, group().await?, request)).await.map(done),
             SqsAction::CreateQueue => Box::pin(manage::create(call, request)).await,
             SqsAction::ListQueues => manage::list(call, request).await,
-            SqsAction::PurgeQueue => Box::pin(manage::purge(call, queue().await?)).await.map(done),
+            SqsAction::PurgeQueue => Box::pin(manage::purge(call, group().await?)).await.map(done),
             SqsAction::DeleteQueue => Box::pin(manage::delete(call, queue().await?)).await.map(done),
             SqsAction::GetQueueAttributes => Box::pin(attributes::get(call, queue().await?, request)).await,
             SqsAction::SetQueueAttributes => {

@@ -64,7 +64,7 @@ pub async fn list(call: &SqsCall<'_>, queue: SqsQueue) -> SqsReply {
     call.require_on_group(Operation::DescribeConfigs, &queue.group)?;
     // The tags can be read without a controller.
     let _ = call.catch_up().await;
-    let tags = parse(queue.renewed(&call.image())?.text(TAGS));
+    let tags = parse(queue.renewed_with_group(&call.image())?.text(TAGS));
     reply(&if tags.is_empty() { json!({}) } else { json!({ "Tags": tags }) })
 }
 
@@ -87,7 +87,7 @@ pub async fn remove(call: &SqsCall<'_>, queue: SqsQueue, request: &SqsRequest) -
 async fn replace(call: &SqsCall<'_>, queue: SqsQueue, keys: &[String], new: Vec<String>) -> SqsResult<()> {
     call.require_on_group(Operation::AlterConfigs, &queue.group)?;
     call.catch_up().await?;
-    let queue = queue.renewed(&call.image())?;
+    let queue = queue.renewed_with_group(&call.image())?;
     let others = parse(queue.text(TAGS)).into_keys().filter(|key| !keys.contains(key)).count();
     if !new.is_empty() && others + new.len() > MAX_TAGS {
         return Err(

@@ -5,6 +5,7 @@ use super::share_order::changeable;
 use super::{BROKER_LOGGER, Refused, authorize, authorize_target, loggers, requester, resource, type_code};
 use crate::api::authorizer::Resource;
 use crate::api::context::{Context, Node};
+use crate::api::queues::share_dead_letters;
 use crate::api::reply::message;
 use crate::api::{Api, ApiReply, Handled};
 use crate::services::cordon;
@@ -24,6 +25,7 @@ use metadata::controller::{
 use metadata::image::{ConfigResource, ResourceKind};
 use metadata::principals::{DEAD_LETTER_TOPIC, causes_copies};
 use std::collections::HashSet;
+use transport::wire::tagged;
 
 /// The operation of IncrementalAlterConfigs that removes a key. Its value is ignored.
 const DELETE: i8 = 1;
@@ -56,7 +58,11 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
                 (config.name.as_str(), config.value.as_deref().filter(|_| config.config_operation != DELETE))
             });
             // The right comes first: an error in the changes must not reveal anything.
-            let found = permitted(&cx, requested.resource_type, &requested.resource_name, values.clone());
+            let found = match claims_dead_letters(&cx, requested, self.validate_only).await {
+                Ok(true) if self.validate_only => resource(requested.resource_type, &requested.resource_name),
+                Ok(_) => permitted(&cx, requested.resource_type, &requested.resource_name, values.clone()),
+                Err(code) => Err((code, code.to_string())),
+            };
             let order = values.clone().find(|(key, _)| *key == SHARE_ORDER).map(|(_, value)| value);
             let found = found.and_then(|resource| consistent(&cx, resource, values, true));
             let found = changeable(&cx, found, order).await;
@@ -90,6 +96,25 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
         finish(&cx, ignored, &rows).await;
         Ok(incremental_reply(rows))
     }
+}
+
+/// Whether the request makes the dead-letter topic of a group a part of its queue, with all permissions for that.
+async fn claims_dead_letters(
+    cx: &Context<Node>,
+    requested: &incremental_alter_configs_request::AlterConfigsResource,
+    validate_only: bool,
+) -> Result<bool, ErrorCode> {
+    let (group, fields) = (requested.resource_name.as_str(), &requested.unknown_tagged_fields);
+    if requested.resource_type != super::GROUP || !fields.contains_key(&tagged::OWNER) {
+        return Ok(false);
+    }
+    let image = cx.node.metadata.image();
+    let topic = match requested.configs.iter().find(|config| config.name.as_str() == DEAD_LETTER_TOPIC) {
+        Some(config) => config.value.as_deref(),
+        None => image.configs.get(&ConfigResource::group(group), DEAD_LETTER_TOPIC),
+    };
+    let Some(topic) = topic else { return Ok(false) };
+    share_dead_letters(cx, (group, topic.trim()), fields, validate_only).await
 }
 
 fn alter_loggers(
@@ -182,7 +207,7 @@ fn consistent<'a>(
 }
 
 /// Checks that a client on whose behalf dead letters will be written may write to their topic. The topics that the
-/// group will read are not known yet.
+/// group will read are not known yet, except for the queues that own it. No later check covers those.
 fn authorize_dead_letters<'a>(
     cx: &Context<Node>,
     group: &ConfigResource,
@@ -198,6 +223,15 @@ fn authorize_dead_letters<'a>(
         None => image.configs.get(group, DEAD_LETTER_TOPIC),
     };
     let Some(topic) = topic.map(str::trim).filter(|topic| !topic.is_empty()) else { return Ok(()) };
+    let mut owners = image.configs.part_owners(topic);
+    owners.retain(|owner| owner.group.as_ref() == Some(&group.name));
+    for owner in &owners {
+        let denied = |code| (code, "this change requires the Read permission on the group's queues".into());
+        cx.authorize(Operation::Read, Resource::Topic(&owner.queue)).map_err(denied)?;
+    }
+    if owners.iter().any(|owner| !owner.is_adopted) {
+        return Ok(());
+    }
     let denied =
         |code| (code, format!("this change requires the Write permission on dead-letter topic {topic:.249}"));
     cx.authorize(Operation::Write, Resource::Topic(topic)).map(drop).map_err(denied)

@@ -10,7 +10,12 @@ use metadata::principals::{self, DEAD_LETTER_TOPIC};
 
 impl ControllerContext {
     pub(crate) fn setting_problems(&self) -> Vec<Problem> {
-        warnings(&self.metadata.image(), self.config.security.authorizer.is_some())
+        let (image, has_authorizer) = (self.metadata.image(), self.config.security.authorizer.is_some());
+        let mut found = warnings(&image, has_authorizer);
+        if has_authorizer {
+            found.extend(host::copy_permission::endangered_groups(&self.config, &image));
+        }
+        found
     }
 }
 

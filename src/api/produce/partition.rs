@@ -2,6 +2,7 @@
 //! decoded in full or by the fast decoder, alone or in a group. Only a deduplicated batch has its own way.
 
 use super::{SharedFields, first_header, sending_before_wait};
+use crate::api::authorizer::Resource;
 use crate::api::context::Context;
 use crate::api::local_topic::LocalTopic;
 use crate::api::transactions::{Verification, verify};
@@ -10,9 +11,11 @@ use crate::services::queues::fifo;
 use common::types::{ErrorCode, Now, ProducerIdAndEpoch, TopicPartition};
 use kafka_protocol::messages::TransactionalId;
 use kafka_protocol::messages::produce_request::PartitionProduceData;
+use metadata::change::Operation;
+use metadata::image::ConfigResource;
 use replication::partition::replica::{
-    Acks, AppendOutcome, AppendRejected, AppendResults, ProduceRequestId, ProducerAppend, ProducerBatches,
-    Replica, UnsentAppends, VerificationGuard,
+    Acks, AllowedRecipients, AppendOutcome, AppendRejected, AppendResults, ProduceRequestId, ProducerAppend,
+    ProducerBatches, Replica, UnsentAppends, VerificationGuard,
 };
 use std::sync::Arc;
 use storage::batch::BatchHeader;
@@ -45,10 +48,11 @@ impl<'a> ClientAppend<'a> {
         now: Now,
     ) -> ClientAppend<'a> {
         let now = replica.time_for_client(&batches[0], now, &cx.node.clock);
+        let recipients = allowed_recipients(cx, replica);
         ClientAppend {
             cx,
             replica,
-            append: ProducerAppend { batches, acks, request: request_id(cx), guard },
+            append: ProducerAppend { batches, acks, request: request_id(cx), guard, recipients },
             now,
         }
     }
@@ -118,6 +122,7 @@ pub(super) async fn append_deduplicated(
 ) -> Result<AppendOutcome, AppendRejected> {
     let batch = partition.records.clone().unwrap_or_default();
     let (replica, ..) = check_request(cx, (topic, partition.index), &batch, shared, unsent).await?;
+    allowed_recipients(cx, &replica).iter().try_for_each(|allowed| allowed.check(&batch))?;
     // The append may have to wait for the ids.
     unsent.send();
     let outcome = fifo::append_deduplicated(&cx.node.services, &replica, &batch).await;
@@ -147,6 +152,22 @@ async fn check_request(
         None => None,
     };
     Ok((replica, acks, guard))
+}
+
+/// Addressing a group takes the same permission as in SQS. A schedule delivers even to a group that has gone meanwhile.
+fn allowed_recipients(cx: &Context, replica: &Replica) -> Option<Box<AllowedRecipients>> {
+    if !replica.queue().may_have_recipients() || super::is_broker(cx) {
+        return None;
+    }
+    let image = cx.node.metadata.peek();
+    let own = image.configs.of(&ConfigResource::topic(&**replica.topic()))?;
+    let queue = config::schedule_target(own).unwrap_or(replica.topic());
+    image.configs.queue_groups(queue).next()?;
+    let groups = image
+        .configs
+        .queue_groups(queue)
+        .filter(|it| cx.may(&image, Operation::Describe, Resource::Group(it)));
+    Some(Box::new(AllowedRecipients { queue: queue.to_owned(), groups: groups.map(str::to_owned).collect() }))
 }
 
 fn request_id(cx: &Context) -> ProduceRequestId {

@@ -36,6 +36,9 @@ impl Api for ShareAcknowledgeRequest {
         let session = continue_session(&cx, member, self.share_session_epoch)?;
         let staged = StagedAcknowledgements::stage(&cx, &session, acknowledgements, self.is_renew_ack);
         if self.share_session_epoch == FINAL_EPOCH {
+            if self.unknown_tagged_fields.contains_key(&tagged::UNSTARTED) {
+                session.release_unstarted(0);
+            }
             leader.close_session(&session);
         }
         let lock_duration = leader.lock_duration(&session.group);

@@ -109,6 +109,12 @@ function summary(group, report) {
   );
 }
 
+function stuckRecord({ text, topic, partition, offset }) {
+  const record = link("Show that record", "topics", topic);
+  record.href += `?${new URLSearchParams({ start: "below", partition, offset })}`;
+  return element("span", { className: "bad" }, `${text}. `, record);
+}
+
 export async function group(view, name, chosen) {
   const first = await activity("groups", { group: name });
   const missing = "This group was not found, or you may not describe it.";
@@ -151,7 +157,7 @@ export async function group(view, name, chosen) {
       section(
         "Partitions",
         show([], {
-          headings: ({ facts }) => facts.activity ?? [],
+          headings: ({ facts }) => [...(facts.stuck ?? []).map(stuckRecord), ...(facts.activity ?? [])],
           empty: "No committed offsets for topics that you may describe.",
         }),
       ),

@@ -73,9 +73,15 @@ async function partitions(view, topic, may, isReadOnly) {
   }
 }
 
-function queue(view, name) {
+function groupRemoval(name) {
+  const fields = [field("Group", "group", { required: true })];
+  return changeForm("Remove a group", fields, ({ group }) => command(["queue", "remove-group"], [], name, group));
+}
+
+function queue(view, name, mayChange) {
   const details = commandTable(command(["queue", "show"], [], name), { interval: 30_000 });
   view.append(section("Workers", queueRows(name)), section("Details", details));
+  view.append(actions(mayChange && groupRemoval(name)));
 }
 
 function deletion(view, name, isQueue) {
@@ -129,7 +135,7 @@ export async function topic(view, name, chosen) {
   return tabs(view, ["topics", name], chosen, [
     may.topic("Read") && ["records", "Records", (part) => recordSearch(part, source)],
     source.mayWrite && ["produce", "Produce", (part) => recordEditor(part, source)],
-    isQueue && ["queue", "Queue", (part) => queue(part, name)],
+    isQueue && ["queue", "Queue", (part) => queue(part, name, may.topic("AlterConfigs"))],
     ["consumers", "Consumers", (part) => part.append(groupTable(scope, empty))],
     ["traffic", "Traffic", (part) => part.append(charts([CHARTS.bytes, CHARTS.records, CHARTS.lag], () => scope))],
     ["partitions", "Partitions", (part) => partitions(part, name, may, isReadOnly)],

@@ -5,6 +5,7 @@
 //! are reported only by topic take turns.
 
 use super::partition_ends::{EndsRequest, PartitionEnds, find_ends};
+use super::stuck_groups::{LagPass, Standstills};
 use crate::services::Services;
 use common::types::{ErrorCode, Offset, Wall};
 use coordinator::group::census::ChosenGroup;
@@ -34,6 +35,8 @@ pub struct GroupLag {
     measured: Option<(u64, Wall)>,
     /// The topics with old unread records to which the members subscribe.
     pub(crate) overdue: Vec<String>,
+    pub(super) max_poll_interval: Duration,
+    pub(super) standstills: Standstills,
 }
 
 /// The lag of a group in one partition with a committed offset.
@@ -97,15 +100,21 @@ impl LagInTopic {
 
 /// Keeps [`Services::group_lags`] and [`Services::group_counts`] up to date.
 pub async fn run(services: Arc<Services>) {
-    let mut ends = PartitionEnds::default();
+    let (mut ends, mut last) = (PartitionEnds::default(), services.broker.clock.mono());
     for pass in 0..u64::MAX {
         // While a shard is loading, the last known lag stands.
-        let _ = update(&services, pass, &mut ends).await;
+        let now = services.broker.clock.mono();
+        let _ = update(&services, pass, now.since(std::mem::replace(&mut last, now)), &mut ends).await;
         sleep_until(services.broker.clock.next_tick(INTERVAL)).await;
     }
 }
 
-async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -> Result<(), ErrorCode> {
+async fn update(
+    services: &Arc<Services>,
+    pass: u64,
+    elapsed: Duration,
+    ends: &mut PartitionEnds,
+) -> Result<(), ErrorCode> {
     let (counts, chosen) = services.groups.census(services.broker.config.monitoring.max_partitions).await?;
     let previous = services.group_lags.borrow().clone();
     let due = due_groups(&chosen, &previous);
@@ -119,11 +128,17 @@ async fn update(services: &Arc<Services>, pass: u64, ends: &mut PartitionEnds) -
             Some(offsets) => measure(group, last, offsets, ends, pass),
             None => carry_over(group, last),
         };
-        GroupLag { members: group.members, has_history: group.has_history, ..lag }
+        let ChosenGroup { members, has_history, max_poll_interval, .. } = *group;
+        GroupLag { members, has_history, max_poll_interval, ..lag }
     };
     let mut lags = Vec::from_iter(chosen.iter().map(lag));
     lags.sort_by(|a, b| a.group.cmp(&b.group));
     super::slow_groups::find_overdue(services, &mut lags).await;
+    let (now, none) = (services.broker.clock.now().wall, Standstills::new());
+    for lag in &mut lags {
+        let last = GroupLag::find(&previous, &lag.group).map_or(&none, |last| &last.standstills);
+        lag.standstills = LagPass { lag, now, elapsed }.standstills(last);
+    }
     services.group_lags.send_replace(lags.into());
     services.group_counts.send_replace(counts);
     Ok(())

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// [`LagTrend`] tolerates a little more.
-const OVERDUE: Duration = Duration::from_secs(60);
+pub(super) const OVERDUE: Duration = Duration::from_secs(60);
 /// The search for each topic's subscribers visits all groups.
 const MAX_TOPICS: usize = 100;
 
@@ -23,6 +23,9 @@ struct TopicTrend<'a> {
 pub(crate) fn problems(services: &Services) -> Vec<Problem> {
     let (groups, history) = (services.group_lags.borrow().clone(), services.activity.lock());
     let problem = |group: &GroupLag| {
+        if let Some(stuck) = super::stuck_groups::warning(group) {
+            return Some(stuck);
+        }
         let overdue = history.lags.current(&group.group).filter(|(topic, ..)| group.overdue.contains(topic));
         let topics = overdue.map(|(topic, series, sample)| TopicTrend {
             topic,

@@ -54,7 +54,10 @@ pub(crate) fn name_collisions(image: &MetadataImage, topic: &str, groups: &[Stri
     let is_share_group = |group: &&String| {
         image.configs.of(&ConfigResource::group(*group)).is_some_and(|own| has_share_settings(own))
     };
-    let further = groups.iter().filter(is_share_group).skip(1);
+    let further = groups
+        .iter()
+        .filter(is_share_group)
+        .filter(|it| image.configs.polled_group(topic) != Some(it.as_str()));
     let warning = |group: &String| {
         let problem = Problem::new(
             format!("group {group} of queue {topic} has the name of a topic"),

@@ -172,7 +172,7 @@ fn a_group_keeps_its_dead_letter_topic_and_a_queue_keeps_its_groups() {
 
     let second = ["topic.name dlq.jobs kept", "apply to every topic that it consumes"];
     prints(&user, "queue create mails --group workers --attempts 3", &second);
-    let added = ["drave.queue.groups workers,audit changed", "topic set jobs drave.queue.groups=workers\n"];
+    let added = ["drave.queue.groups workers,audit changed", "queue remove-group jobs audit\n"];
     let second_group = prints(&user, "queue create jobs --group audit", &added);
     assert!(second_group.err.contains("dlq.jobs also keeps the dead letters of workers"), "{second_group}");
     user.await_text("status", "share group workers has 1 dead letter that awaits a redrive, from jobs-0");
@@ -226,11 +226,12 @@ fn a_partial_queue_is_completed_while_its_workers_run() {
 }
 
 #[test]
-fn options_that_rule_out_a_fifo_queue_make_a_standard_one_of_that_name() {
+fn the_name_of_a_fifo_queue_is_refused_for_a_standard_one() {
     let cluster = Cluster::start(1, &[]);
     let user = User::of(&cluster.bootstrap());
-    prints(&user, "queue create wide.fifo --group wide --partitions 2", &["wide.fifo is a standard queue"]);
-    assert_eq!(user.drave("topic show wide.fifo").ok().lines().count(), 2);
+    user.refused("queue create wide.fifo --group wide --partitions 2", "has one partition");
+    user.drave("topic create wide.fifo").ok();
+    user.refused("queue create wide.fifo --group wide --yes", "cannot become the FIFO queue");
 }
 
 #[test]

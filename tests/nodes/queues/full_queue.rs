@@ -6,7 +6,7 @@ use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::port::Port;
-use crate::support::process::{Output, wait_until};
+use crate::support::process::{Output, Running, wait_until};
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::OffsetCommitRequest;
 use kafka_protocol::messages::offset_commit_request::{
@@ -33,7 +33,7 @@ impl Queue {
     }
 
     fn produce(&self, lines: &str) -> Output {
-        self.user.run("drave", &["produce", "jobs"], lines)
+        self.user.run("drave", &["produce", "jobs", "--wait", "2s"], lines)
     }
 
     /// The output of `drave consume jobs` with more words.
@@ -95,6 +95,17 @@ fn a_full_queue_waits_for_a_slow_a_dead_and_a_missing_group() {
     assert_eq!(queue.consume("--share slow --exit"), "4\n5\n6\n7\n");
     wait_until("the queue has room", || queue.produce("8\n").status.success());
     wait_until("all finished records are deleted", || queue.first() == "8\n");
+}
+
+#[test]
+fn piped_input_waits_for_room() {
+    let queue = Queue::create("workers");
+    queue.produce("1\n2\n3\n4\n5\n").ok();
+    let mut command = queue.user.command("sh", &["-c", "echo 6 | drave produce jobs && echo stored"]);
+    let producer = Running::start(&mut command, &queue.user.home.path().join("producer.log"));
+    wait_until("the producer says that it waits", || producer.said().contains("waiting for room"));
+    assert_eq!(queue.consume("--share workers --count 6"), "1\n2\n3\n4\n5\n6\n");
+    wait_until("the producer succeeds", || producer.said().contains("stored"));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod account;
 mod create;
 mod delete;
+mod exec;
 mod full_queue;
 mod listed_groups;
 mod ordered;

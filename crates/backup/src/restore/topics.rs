@@ -24,8 +24,10 @@ use config::{
 use futures_util::future::try_join_all;
 use metadata::change::{TopicLoad, TopicOrigin};
 use metadata::controller::{CreateFromBackup, LoadTopic, NewTopic};
+use metadata::features::records_queues;
 use metadata::image::TopicImage;
 use metadata::principals;
+use metadata::queue_records;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use storage::kafka_uuid;
@@ -336,6 +338,11 @@ impl Restore<'_> {
         let mut configs = self.own_configs(saved);
         configs.extend(self.defaults.for_topic(&configs));
         let sets_target = self.options.configs.iter().any(|(key, _)| key == SCHEDULE_TARGET);
+        configs.retain(|key, _| !queue_records::is_record(key));
+        // A copy under another name or with another target is no part of the original's queue.
+        if name == saved.name && !sets_target && records_queues(&self.metadata().image()) {
+            configs.extend(queue_records::lasting(&saved.configs));
+        }
         CreateFromBackup {
             topic: NewTopic {
                 name: name.into(),

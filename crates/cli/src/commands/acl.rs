@@ -81,7 +81,9 @@ impl AclArgs {
             AclAction::Delete(options) => {
                 let acls = options.acls()?;
                 plan(screen, &acls, "Delete these ACLs?")?;
-                match cluster.delete_acls(&acls).await? {
+                let (deleted, stopped) = cluster.delete_acls(&acls).await?;
+                stopped.into_iter().try_for_each(|copy| screen.warn(format!("warning: {copy}")))?;
+                match deleted {
                     0 => Err(CommandError::NotFound("no such ACL exists".into())),
                     deleted if deleted < acls.len() => Ok(screen.warn(format!(
                         "only {deleted} of these {} ACLs existed: see drave acl list",

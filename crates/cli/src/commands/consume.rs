@@ -1,7 +1,9 @@
 //! `drave consume`
 
 use crate::operations::completion::{group_names, topic_names};
-use crate::operations::consume::{Printer, RecordSelection, SharedSelection, consume_shared, print_records};
+use crate::operations::consume::{
+    JobProgram, Printer, RecordSelection, SharedSelection, consume_shared, print_records, run_jobs,
+};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::schemas::decoder::{GroupRecordDecoder, RecordDecoder};
 use crate::operations::search::SearchArgs;
@@ -12,8 +14,10 @@ use crate::terminal::record_format::RecordFormat;
 use crate::terminal::suggestion::suggestion;
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
-use client::{AcknowledgeType, ClusterClient, ConfigOwner};
-use config::QUEUE_GROUPS;
+use client::{AcknowledgeType, ClusterClient, ConfigOwner, PlannedResource};
+use common::problems::shell_word;
+use common::types::ErrorCode;
+use config::{DEAD_LETTER_TOPIC, QUEUE_GROUPS, RetryPolicy};
 use std::io::{IsTerminal, stdout};
 
 #[derive(Clone, Debug, Args)]
@@ -43,6 +47,16 @@ pub struct ConsumeArgs {
         add = ArgValueCompleter::new(group_names)
     )]
     share: Option<String>,
+    /// Runs this shell command for each job, with the value on standard input and the rest in DRAVE_RECORD_* variables.
+    /// Status 0 accepts the job, and any other releases it for a retry
+    #[arg(long, value_name = "command", requires = "share")]
+    exec: Option<String>,
+    /// How many jobs --exec runs at a time
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "exec", value_parser = clap::value_parser!(u16).range(1..=200))]
+    jobs: u16,
+    /// Lets --exec work for a group without a dead-letter topic, which drops the jobs that use up their attempts
+    #[arg(long, requires = "exec")]
+    drop_failed: bool,
     /// Includes records from open and aborted transactions (read_uncommitted)
     #[arg(long, overrides_with = "committed")]
     uncommitted: bool,
@@ -64,6 +78,7 @@ impl ConsumeArgs {
         let format = match (self.format.clone(), self.cluster.output) {
             (Some(format), _) => format.checked(self.share.is_some() || self.group.is_some())?,
             (None, Some(OutputFormat::Json)) => RecordFormat::Json,
+            (None, _) if self.exec.is_some() => RecordFormat::parse("%v").map_err(CommandError::Usage)?,
             (None, _) => RecordFormat::value(),
         };
         let Some(mut decoder) = self.search.prepare_decoding(&self.cluster, Some(group_records)).await?
@@ -76,6 +91,7 @@ impl ConsumeArgs {
     }
 
     async fn print(self, format: RecordFormat, decoder: Option<&RecordDecoder>) -> Result<(), CommandError> {
+        let program = self.exec.map(JobProgram::checked).transpose()?;
         let mut cluster = self.cluster.connect_after_start().await?;
         if let Some(group) = &self.share {
             if let Some(warning) = unknown_group_warning(&mut cluster, group, &self.topics).await {
@@ -91,7 +107,13 @@ impl ConsumeArgs {
                 rejects_unreadable: false,
                 decoder,
             };
-            return consume_shared(&mut cluster, &selection, &format).await.map(drop);
+            let Some(program) = &program else {
+                return consume_shared(&mut cluster, &selection, &format).await.map(drop);
+            };
+            if !self.drop_failed {
+                refuse_dropping_group(&mut cluster, group, &self.topics[0]).await?;
+            }
+            return run_jobs(&mut cluster, &selection, (program, &format), self.jobs).await;
         }
         let reading = RecordSelection {
             topics: &self.topics,
@@ -116,6 +138,31 @@ impl ConsumeArgs {
         }
         print_records(&mut cluster, &reading, Printer::start(format, false)?).await.map(drop)
     }
+}
+
+async fn refuse_dropping_group(
+    cluster: &mut ClusterClient,
+    group: &str,
+    topic: &str,
+) -> Result<(), CommandError> {
+    let settings = match PlannedResource::read(&mut cluster.optional(), ConfigOwner::Group, group).await {
+        Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
+            warn(&format!(
+                "warning: you may not check whether group {group} keeps its failed jobs: that needs DescribeConfigs"
+            ));
+            return Ok(());
+        }
+        settings => settings?,
+    };
+    let attempts = RetryPolicy::of(Some(&settings.own_after_change()), 1).attempts;
+    if settings.own(DEAD_LETTER_TOPIC).is_some() || attempts == RetryPolicy::UNLIMITED {
+        return Ok(());
+    }
+    Err(CommandError::Refused(format!(
+        "group {group} has no dead-letter topic, and would drop the jobs that keep failing: set it up with drave queue \
+         create {topic} --group {}, or add --drop-failed",
+        shell_word(group)
+    )))
 }
 
 /// Joining a share group creates it, so a misspelled name would wait for jobs in silence.

@@ -25,7 +25,7 @@ use clap_complete::engine::ArgValueCompleter;
 use client::{ClusterClient, ConsumedRecord};
 use common::types::counted;
 use std::collections::BTreeMap;
-use std::io::{Cursor, stdin};
+use std::io::{Cursor, IsTerminal, stdin};
 use std::time::Duration;
 use storage::compress::Codec;
 use storage::schema_id::RecordPart;
@@ -46,7 +46,8 @@ pub struct ProduceArgs {
     /// Imports JSON records even if the topic's settings would delete or reject them
     #[arg(long)]
     force: bool,
-    /// How long to retry while a queue is full or there are too few in-sync replicas. Defaults to 10s
+    /// How long to retry while a queue is full or there are too few in-sync replicas. Defaults to 10s, but input
+    /// that is not typed waits for a full queue without a limit
     #[arg(long, value_name = "duration", value_parser = parse_duration)]
     wait: Option<Duration>,
     /// Sets this key on every record
@@ -107,6 +108,10 @@ impl ProduceArgs {
             } else {
                 self.wait.unwrap_or(defaults.wait)
             },
+            outwaits_queue: self.wait.is_none()
+                && matches!(screen, Screen::Terminal(_))
+                && !stdin().is_terminal()
+                && self.again.is_none(),
             repartition: self.repartition,
             force: self.force,
             encoders: self.schemas.encoders(&self.topic, cluster, &self.cluster, screen).await?,

@@ -3,10 +3,11 @@
 mod activity;
 mod delete;
 mod list;
+mod remove_group;
 mod retries;
 mod show;
 
-use crate::operations::completion::topic_names;
+use crate::operations::completion::{group_names, topic_names};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::duration::parse_duration;
 use crate::terminal::error::CommandError;
@@ -48,6 +49,20 @@ enum QueueAction {
     ///
     /// The command can be repeated. It keeps existing settings, except those that an option specifies.
     Create(Box<QueueOptions>),
+    /// Removes one of a queue's groups, and deletes it unless something else uses it
+    ///
+    /// The command first says which jobs that gives up. The group's dead letters stay.
+    RemoveGroup {
+        /// The name of the queue's topic
+        #[arg(add = ArgValueCompleter::new(topic_names))]
+        topic: String,
+        /// The name of the group
+        #[arg(add = ArgValueCompleter::new(group_names))]
+        group: String,
+        /// Skips the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Deletes a queue with its jobs, its group, its schedules and its dead letters
     ///
     /// It keeps a group or a dead-letter topic that something else uses, and refuses a queue that something else uses.
@@ -120,6 +135,9 @@ impl QueueArgs {
             QueueAction::List => Ok(screen.show(list::list(cluster).await?)?),
             QueueAction::Show { topic } => show::show(cluster, screen, &topic).await,
             QueueAction::Create(options) => create(cluster, screen, options).await,
+            QueueAction::RemoveGroup { topic, group, yes } => {
+                remove_group::remove_group(cluster, screen, (&topic, &group), yes).await
+            }
             QueueAction::Delete { topic, yes } => delete::delete(cluster, screen, &topic, yes).await,
         }
     }

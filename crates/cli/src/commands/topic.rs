@@ -307,7 +307,7 @@ async fn set(
 
 /// The delayed messages of SQS clients reach the partition of their key only if their schedule grows with the queue.
 async fn smaller_sqs_schedule(cluster: &mut ClusterClient, queue: &str, count: i32) -> Option<String> {
-    let schedule = cluster.optional().topics(&[client::sqs_schedule_name(queue)]).await.ok()?.pop()?;
+    let schedule = cluster.optional().topics(&[config::sqs_schedule_name(queue)]).await.ok()?.pop()?;
     (schedule.partitions.len() < count as usize).then_some(schedule.name)
 }
 

@@ -240,7 +240,8 @@ impl AclsOptions {
         if removed.is_empty() {
             tell("Warning: no ACL matches these options, so none was removed.")?;
         } else {
-            cluster.delete_acls(&removed).await?;
+            let (_, stopped) = cluster.delete_acls(&removed).await?;
+            stopped.into_iter().try_for_each(|copy| tell(&format!("Warning: {copy}")))?;
         }
         Ok(())
     }

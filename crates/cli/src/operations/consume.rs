@@ -1,11 +1,13 @@
 //! Reads a selection of records, to print or to copy them.
 
+mod exec;
 mod leaders;
 mod printer;
 mod reader;
 mod shared;
 mod transactions;
 
+pub(crate) use exec::{JobProgram, run_jobs};
 pub use printer::Printer;
 pub use reader::consume;
 pub(crate) use shared::{SharedSelection, consume_shared};

@@ -63,9 +63,11 @@ rows! {
     /// The time to live (TTL): the age at which a record expires and is no longer delivered to the share group; -1
     /// means no expiry.
     SHARE_TTL_MS: Option<Duration> = long("drave.share.ttl.ms").default("-1").at_least(-1);
-    /// The delay of messages that SQS clients send without DelaySeconds.
+    /// The delay of messages that SQS clients send without DelaySeconds, if the topic has no drave.queue.sqs.delay.ms,
+    /// and its name leads to this group.
     SQS_DELAY_MS: Duration = int("drave.sqs.delay.ms").default("0").between(0, 900_000);
-    /// The maximum size of a message that an SQS client sends, including its attributes.
+    /// The maximum size of a message that an SQS client sends, if the topic has no drave.queue.sqs.max.message.bytes,
+    /// and its name leads to this group.
     SQS_MAX_MESSAGE_BYTES: usize =
         int("drave.sqs.max.message.bytes").default("1048576").between(1_024, 1_048_576);
     /// How many times a record can be delivered in a queue with an SQS redrive policy. It takes precedence over the

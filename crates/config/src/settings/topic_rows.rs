@@ -4,6 +4,7 @@ use super::rows::{rows, topic_settings};
 use crate::MinInsync;
 use crate::key::{Key, double, flag, int, list, long, text};
 use crate::topic::{CleanupPolicy, CompressionType, MessageTimestampType, ThrottledReplicas};
+use std::time::Duration;
 
 /// Has a constant for each setting of a topic.
 pub struct TopicSetting;
@@ -62,10 +63,6 @@ topic_settings! {
         /// drave.queue.groups; -1 means no limit.
         queue_max_records as QUEUE_MAX_RECORDS: i64 =
             long("drave.queue.max.records").default("-1").at_least(-1), Copied;
-        /// Whether a queue with a single group still looks for records that are addressed to another one. SQS's
-        /// DeleteQueue of a group sets it.
-        queue_checks_recipients as QUEUE_RECIPIENTS_ENABLE: bool =
-            flag("drave.queue.recipients.enable").default("false"), Copied;
         /// Whether share groups honour a per-record time to live (TTL) in the drave.ttl.ms header.
         has_record_ttl as RECORD_TTL_ENABLE: bool = flag("drave.record.ttl.enable").default("false"), Copied;
         /// The maximum number of records that a schedule topic delivers in one batch.
@@ -256,7 +253,17 @@ impl TieringConfig {
 // The settings that are no part of a partition's configuration.
 rows! {
     TopicSetting::OTHER_KEYS, Topic:
-    /// The progress and the settings of the group of a deleted queue. The deletion sets it for drave topic restore.
+    /// Has no effect. Without it, a leader that runs 0.8.0 ignores recipients in a queue with one group.
+    QUEUE_RECIPIENTS_ENABLE: bool = flag("drave.queue.recipients.enable").default("false").internal(), Copied;
+    /// Has no effect. Release 0.8.0 has stored it.
     QUEUE_SAVED_GROUP: Option<String> = text("drave.queue.saved.group").internal(), Local;
+    /// The delay of messages that SQS clients send to the queue without DelaySeconds.
+    QUEUE_SQS_DELAY_MS: Duration = int("drave.queue.sqs.delay.ms").default("0").between(0, 900_000).since(11), Copied;
+    /// The group from which SQS clients receive under the topic's name. By default it is the first share group in
+    /// drave.queue.groups. The controller sets it when another group becomes the first one.
+    QUEUE_SQS_GROUP: Option<String> = text("drave.queue.sqs.group").since(11), Copied;
+    /// The maximum size of a message that an SQS client sends to the queue, including its attributes.
+    QUEUE_SQS_MAX_MESSAGE_BYTES: usize =
+        int("drave.queue.sqs.max.message.bytes").default("1048576").between(1_024, 1_048_576).since(11), Copied;
     PREALLOCATE: bool = flag("preallocate").default("false").broker("log.preallocate"), Copied;
 }

@@ -14,6 +14,7 @@ use common::types::{ErrorCode, TopicPartition, Uuid, Wall};
 use metadata::MetadataImage;
 use std::collections::BTreeMap;
 use std::ops::Deref;
+use std::time::Duration;
 
 /// The properties that groups of all protocols have.
 pub trait Group {
@@ -33,6 +34,11 @@ pub trait Group {
     fn memory(&self) -> usize;
 
     fn member_count(&self) -> usize;
+
+    /// The longest `max.poll.interval.ms` of the members, which they send as their rebalance timeout.
+    fn max_poll_interval(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// The name of the state in ListGroups.
     fn state(&self) -> &'static str;

@@ -78,6 +78,7 @@ pub struct ChosenGroup {
     pub group: String,
     pub state: &'static str,
     pub members: usize,
+    pub max_poll_interval: Duration,
     pub offsets: usize,
     topics: usize,
     /// Its lag is reported by partition.
@@ -185,6 +186,7 @@ impl GroupCensus {
             group: usage.name.to_owned(),
             state: usage.group.state(),
             members: usage.group.member_count(),
+            max_poll_interval: usage.group.max_poll_interval(),
             offsets: usage.offsets,
             topics: usage.topics,
             has_partitions: true,

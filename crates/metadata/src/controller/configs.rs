@@ -3,6 +3,7 @@
 use super::draft::{Draft, distinct};
 use super::leadership::settle_topics;
 use super::names::topic_name_error;
+use super::queues::{self, AclUser};
 use super::topic_check::{Before, check_defaults, check_topic};
 use super::{
     ApiError, Command, Decision, Inputs, ItemResult, Policy, dead_letters, isr_policy, setting_levels,
@@ -146,7 +147,7 @@ fn decide_each<T: ResourceUpdate>(
         let outcome =
             item.ok_or_else(|| invalid_request("The request lists this resource twice.")).and_then(|item| {
                 check_resource(&resource, image, &inputs.policy.config)?;
-                let stored = values_of(image, &resource);
+                let stored = values_of(draft.image(), &resource);
                 let present = without_principals(&stored);
                 let mut values = item.requested(&present)?;
                 check_lengths(&values)?;
@@ -154,7 +155,9 @@ fn decide_each<T: ResourceUpdate>(
                 if matches!(resource.kind, ResourceKind::Topic | ResourceKind::Group) {
                     values = with_principals(&stored, values, requester, |key| item.sets(key));
                 }
+                let before = draft.image().clone();
                 draft.add(differences(&resource, &stored, &values));
+                queues::follow(&resource, &before, AclUser { requester, policy: inputs.policy }, &mut draft);
                 settle_if_needed(&resource, &present, &values, &mut draft, inputs);
                 Ok(())
             });
@@ -301,8 +304,10 @@ fn check_filter(present: &Overrides, values: &Overrides) -> ItemResult<()> {
             .is_some_and(|old| old.split(',').map(str::trim).eq(filter.split(',').map(str::trim)))
     };
     let new = values.get(SHARE_FILTER).filter(|filter| !is_stored(filter));
-    let Some(mistake) = new.and_then(|filter| FilterMistake::find(filter)) else { return Ok(()) };
-    let message = format!("{SHARE_FILTER} is malformed: {mistake}. Example: header.type=mail|sms,key!=test*");
+    let Some((filter, mistake)) = new.and_then(|it| Some((it, FilterMistake::find(it)?))) else {
+        return Ok(());
+    };
+    let message = format!("{SHARE_FILTER} is malformed: {mistake}. {}", mistake.advice(filter));
     Err(ApiError::new(ErrorCode::InvalidConfig, message))
 }
 

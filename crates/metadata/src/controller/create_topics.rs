@@ -5,6 +5,7 @@ use super::cordon::check_uncordoned;
 use super::draft::{Draft, distinct};
 use super::names::{collision, is_reserved, topic_name_error};
 use super::placement::{AssignedReplicas, Placer};
+use super::queues::{self, AclUser};
 use super::replicas::{Directories, check_brokers, new_partition};
 use super::topic_check::{Before, check_partition_count, check_topic};
 use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics, tiering};
@@ -154,12 +155,16 @@ fn create(
     let mut changes = vec![Change::TopicCreated(TopicCreated { id, name: topic.name.clone() })];
     changes.extend(context.add_partitions(id, 0, &assignments)?);
     let resource = ConfigResource::topic(&topic.name);
+    let before = config::is_queue(&configs).then(|| context.draft.image().clone());
     changes.extend(
         configs
             .into_iter()
             .map(|(key, value)| Change::ConfigSet(ConfigSet { resource: resource.clone(), key, value })),
     );
     context.draft.add(changes);
+    if let Some(before) = before {
+        queues::follow(&resource, &before, AclUser { requester, policy: inputs.policy }, &mut context.draft);
+    }
     Ok(CreatedTopic { id, partitions: assignments.len() as i32, replication_factor })
 }
 
@@ -175,6 +180,12 @@ pub(super) fn check_name(name: &str, image: &MetadataImage) -> ItemResult<()> {
     }
     if image.topics.by_name(name).is_some() {
         return Err(ApiError::new(ErrorCode::TopicAlreadyExists, format!("Topic '{name}' already exists.")));
+    }
+    if image.configs.is_name_of_queue_group(name) {
+        return refuse(format!(
+            "'{name}' is the name of a queue's share group, under which SQS workers receive its jobs. Choose another \
+             name, or first remove the group with drave queue remove-group."
+        ));
     }
     match collision(name, &image.topics) {
         Some(other) => refuse(format!(

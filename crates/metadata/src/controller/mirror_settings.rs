@@ -5,9 +5,11 @@ use super::configs::{differences, values_of};
 use super::mirrors::{EditOutcome, MirrorEditor, as_values};
 use super::{Command, CreateAcls, Inputs, ItemResult, ReplaceConfigs, ResourceValues};
 use crate::change::{AclBinding, Change, GroupCopy, MirrorFact, TopicMirrorSet};
+use crate::features::records_queues;
 use crate::image::ConfigResource;
 use crate::merge::merge_settings;
 use crate::principals::{is_principal_key, mirrored_principals, only_principals, without_principals};
+use crate::queue_records::is_record;
 use common::mirror::{MirrorState, TopicMirror};
 use common::types::Uuid;
 use config::Overrides;
@@ -78,7 +80,9 @@ impl MirrorEditor<'_> {
             _ => true,
         });
         let stored = only_principals(&values_of(self.image, resource));
-        changes.extend(differences(resource, &stored, principals));
+        let mut principals = principals.clone();
+        principals.retain(|key, _| !is_record(key) || records_queues(self.image));
+        changes.extend(differences(resource, &stored, &principals));
     }
 
     pub(super) fn add_acls(&self, create: &CreateAcls, inputs: &mut Inputs<'_>) -> EditOutcome {

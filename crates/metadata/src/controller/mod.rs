@@ -36,6 +36,7 @@ mod placement;
 mod producer_ids;
 #[cfg(test)]
 mod properties;
+mod queues;
 mod reassignments;
 mod releases;
 mod replicas;
@@ -81,6 +82,7 @@ pub use object_store::{
 };
 pub use outdated_metadata::{DistrustMetadata, ReportLogs};
 pub use producer_ids::{AllocateProducerIds, ProducerIds};
+pub use queues::{CreateQueueParts, EditQueueRecord, QueueRecordEdit};
 pub use reassignments::{AlterReassignments, Reassignment};
 pub use releases::{ConfirmReleases, Released};
 pub use restore_topics::{FinishDeletions, RestoreTopics, TopicToRestore};

@@ -6,9 +6,11 @@ use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, NewTo
 use crate::change::{BackupPauses, Change, ConfigSet, StoreToken, TopicLoad, TopicLoadSet, TopicOrigin};
 use crate::image::{ConfigResource, MetadataImage};
 use crate::principals::ConfigRequester;
+use crate::queue_records;
 use common::backup_catalog::{BackupCatalog, BackupErasure, BackupEvent};
 use common::store_lease::{LeaseEvent, StoreLease};
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, Offset, Uuid, Wall};
+use config::Overrides;
 use config::{BACKUP_ALL_TOPICS, BrokerConfig};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -106,6 +108,7 @@ pub(super) fn erase_deleted(image: &MetadataImage, changes: &[Change], now: Wall
 /// Creates a topic with the id under which its records have been copied. May be repeated.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CreateFromBackup {
+    /// Its settings may include the records of a queue.
     pub topic: NewTopic,
     pub requester: Option<ConfigRequester>,
     pub origin: TopicOrigin,
@@ -118,10 +121,13 @@ impl Command for CreateFromBackup {
     type Answer = ItemResult<()>;
 
     fn decide(&self, image: &MetadataImage, inputs: &mut Inputs<'_>) -> Decision<ItemResult<()>> {
-        let CreateFromBackup { topic, requester, origin, leader_epoch, validate_only } = self.clone();
+        let CreateFromBackup { mut topic, requester, origin, leader_epoch, validate_only } = self.clone();
         if image.topics.is_kept(origin.topic) {
             return Ok((vec![], Ok(())));
         }
+        let resource = ConfigResource::topic(&topic.name);
+        let records = topic.configs.extract_if(.., |(key, _)| queue_records::is_record(key));
+        let records = Overrides::from_iter(records.filter_map(|(key, value)| Some((key, value?))));
         let create = CreateTopics { topics: vec![topic], validate_only, requester };
         let (mut changes, answers) =
             create.decide(image, &mut Inputs { fresh_id: &mut || origin.topic, ..*inputs })?;
@@ -130,7 +136,11 @@ impl Command for CreateFromBackup {
                 new.partition.leader_epoch = leader_epoch;
             }
         }
+        // The original may have had a topic with the name of a group.
+        changes
+            .retain(|it| !matches!(it, Change::ConfigSet(set) if set.key == queue_records::RESERVED_NAMES));
         if !changes.is_empty() {
+            changes.extend(super::configs::differences(&resource, &Overrides::new(), &records));
             changes.push(Change::TopicOriginSet(origin));
         }
         Ok((changes, answers.into_iter().try_for_each(|(_, outcome)| outcome.map(drop).map_err(with_remedy))))

@@ -1,6 +1,7 @@
 //! Changes of the finalised feature levels (KIP-584). Error messages are those of Apache Kafka where it has one.
 
-use super::{ApiError, Command, Decision, Inputs, ItemResult};
+use super::draft::Draft;
+use super::{ApiError, Command, Decision, Inputs, ItemResult, queues};
 use crate::change::{Change, DRAVE_VERSION, SupportedFeature};
 use crate::features::{
     self, BUILT_IN, BUILT_IN_LEVEL, KRAFT_VERSION, METADATA_VERSION, OLDEST_LEVEL, TRANSACTION_VERSION,
@@ -61,8 +62,12 @@ impl Command for UpdateFeatures {
         }
         let is_new = |update: &&FeatureUpdate| image.feature_level(&update.name) != update.level;
         let updates = updates.iter().filter(is_new).filter(|_| !self.validate_only);
-        let changes = updates.map(|update| Change::feature_level(&update.name, update.level));
-        Ok((changes.collect(), Ok(())))
+        let mut draft = Draft::new(image);
+        draft.add(updates.map(|update| Change::feature_level(&update.name, update.level)).collect());
+        if features::records_queues(draft.image()) && !features::records_queues(image) {
+            queues::adopt_existing(image, inputs.policy, &mut draft);
+        }
+        Ok((draft.into_changes(), Ok(())))
     }
 }
 

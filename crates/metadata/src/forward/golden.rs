@@ -306,6 +306,24 @@ fn the_report_of_crashed_logs_keeps_its_bytes() {
 }
 
 #[test]
+fn commands_for_queues_keep_their_bytes() {
+    let owner =
+        crate::queue_records::PartOwner { queue: "q".into(), group: Some("g".into()), is_adopted: false };
+    let create = CreateTopics { topics: vec![], validate_only: false, requester: None };
+    pin("create_queue_parts", CreateQueueParts { create, owners: vec![("d".into(), owner.clone())] }, vec![]);
+    let restore =
+        QueueRecordEdit::RestoreGroup { name: "g".into(), values: [("k".into(), "v".into())].into() };
+    let edits = [
+        ("add_owner", QueueRecordEdit::AddOwner(owner)),
+        ("save_queue", QueueRecordEdit::Save("{}".into())),
+        ("restore_group", restore),
+    ];
+    for (name, edit) in edits {
+        pin(name, EditQueueRecord { topic: TOPIC, edit }, Ok(()));
+    }
+}
+
+#[test]
 fn commands_for_the_object_store_keep_their_bytes() {
     let event = common::store_lease::LeaseEvent::Admitted { by: TOPIC };
     pin("record_lease_event", RecordLeaseEvent(event), ());

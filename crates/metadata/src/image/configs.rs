@@ -103,6 +103,13 @@ impl ConfigsImage {
         self.first_writer(topic, ConfigResource::group("")).is_some()
     }
 
+    /// The groups and schedules that write to this topic.
+    pub(crate) fn writers_of<'a>(&'a self, target: &'a str) -> impl Iterator<Item = &'a ConfigResource> {
+        let lowest = ConfigResource::topic("").min(ConfigResource::group(""));
+        let following = self.writers.range((target.to_owned(), lowest)..);
+        following.take_while(move |(found, _)| found == target).map(|(_, writer)| writer)
+    }
+
     /// `lowest` has the wanted kind, and no name.
     fn first_writer(&self, target: &str, lowest: ConfigResource) -> Option<&str> {
         let kind = lowest.kind;

@@ -12,6 +12,7 @@ use metadata::image::{AclRequester, ConfigResource, ResourceKind};
 use metadata::principals::{
     self, ConfigRequester, copy_target, has_same_copies, only_principals, with_unknown_principal,
 };
+use metadata::queue_records;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings of a topic or group at the source.
@@ -118,14 +119,22 @@ impl Mirror {
     /// Without `--acls`, the source is not trusted to hand out permissions here. Its principals then count only for
     /// copies that the mirror's owner could have configured. A group can read any topic.
     fn may_owner_copy(&self, resource: &ConfigResource, values: &Overrides) -> bool {
-        let Some(target) = copy_target(values) else { return true };
         let Ok(definition) = self.definition() else { return true };
         let (ConfigRequester { principal, host }, image) = (&definition.owner, self.image());
         let origin = if resource.kind == ResourceKind::Topic { resource.name.as_str() } else { "*" };
-        [(Operation::Read, origin), (Operation::Write, target)].into_iter().all(|(operation, topic)| {
-            let requester = AclRequester { principal, host, operation };
-            refusal(&self.services.broker.config, &image, requester, AclResourceType::Topic, topic).is_none()
-        })
+        let owners = queue_records::owners(values);
+        let letters = owners
+            .iter()
+            .filter(|it| it.group.is_some())
+            .map(|it| (it.queue.as_str(), resource.name.as_str()));
+        let copies = letters.chain(copy_target(values).map(|target| (origin, target)));
+        copies.flat_map(|(from, to)| [(Operation::Read, from), (Operation::Write, to)]).all(
+            |(operation, topic)| {
+                let requester = AclRequester { principal, host, operation };
+                refusal(&self.services.broker.config, &image, requester, AclResourceType::Topic, topic)
+                    .is_none()
+            },
+        )
     }
 
     /// Says why the copies that these values cause do not run as the principal that configured them.

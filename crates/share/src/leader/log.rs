@@ -32,8 +32,8 @@ pub trait ShareLog: Send + Sync + 'static {
     /// Whether `drave.queue.groups` names the group.
     fn is_queue_of(&self, group: &str) -> bool;
 
-    /// For a queue: the name of the topic, and whether it has or had several groups.
-    fn as_queue(&self) -> Option<(Arc<str>, bool)> {
+    /// The name of the topic, if it is a queue.
+    fn as_queue(&self) -> Option<Arc<str>> {
         None
     }
 
@@ -85,8 +85,8 @@ impl ShareLog for Replica {
         self.queue().groups().iter().any(|named| named == group)
     }
 
-    fn as_queue(&self) -> Option<(Arc<str>, bool)> {
-        self.queue().has_recipients().map(|has_recipients| (self.topic().clone(), has_recipients))
+    fn as_queue(&self) -> Option<Arc<str>> {
+        self.queue().is_enabled().then(|| self.topic().clone())
     }
 
     fn epoch_end(&self, epoch: LeaderEpoch) -> Option<Offset> {

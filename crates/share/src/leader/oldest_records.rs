@@ -49,7 +49,7 @@ impl ExpiredRecords {
         skipped.extend(withheld.unwanted);
         let offsets = run_from(first, [withheld.expired, skipped.clone()].concat())?;
         let reader = QueueReader::of(&**log, group);
-        if settings.filter.is_some() || reader.as_ref().is_some_and(|it| it.has_others) {
+        if settings.filter.is_some() || reader.is_some() {
             let checks = RecordChecks { filter: settings.filter.clone(), reader, ..unfiltered };
             skipped.extend(checks.withheld(&read).await.unwanted);
         }

@@ -296,6 +296,11 @@ impl ShareSession {
         self.inner.lock().partitions.get(&at)?.led.clone()
     }
 
+    /// Releases the member's records without a delivery attempt, except for the `started` first ones of a partition.
+    pub fn release_unstarted(&self, started: i64) {
+        self.joined().iter().for_each(|led| led.release_unstarted(&self.member, started));
+    }
+
     /// The states of all partitions in which the member may have locked records.
     pub(super) fn joined(&self) -> Vec<Arc<LedPartition>> {
         self.inner.lock().partitions.values().filter_map(|partition| partition.led.clone()).collect()

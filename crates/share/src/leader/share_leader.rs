@@ -229,7 +229,7 @@ impl ShareLeader {
     /// failed at any of them, so they all use an attempt.
     pub fn close_session(&self, session: &Arc<ShareSession>) {
         if session.is_in_mid_poll.load(Ordering::Relaxed) {
-            session.joined().iter().for_each(|led| led.release_unstarted(&session.member));
+            session.release_unstarted(1);
         }
         self.end_session(session);
     }

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use storage::batch::{BatchCursor, CursorEntry, UnreadableBatch};
 use storage::log::BatchRead;
-use transport::wire::leases::is_recipient;
+use transport::wire::leases::recipient;
 
 /// Ranges in ascending order.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -31,8 +31,6 @@ pub(crate) struct WithheldRecords {
 pub(crate) struct QueueReader {
     pub topic: Arc<str>,
     pub group: String,
-    /// Without other groups, no record is decoded for its recipient alone.
-    pub has_others: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -49,15 +47,13 @@ pub(crate) struct RecordChecks {
 impl QueueReader {
     /// `None` unless the topic is a queue.
     pub fn of(log: &dyn ShareLog, group: &str) -> Option<Arc<QueueReader>> {
-        let (topic, has_others) = log.as_queue()?;
-        Some(Arc::new(QueueReader { topic, group: group.to_owned(), has_others }))
+        Some(Arc::new(QueueReader { topic: log.as_queue()?, group: group.to_owned() }))
     }
 }
 
 impl RecordChecks {
     pub(crate) fn are_needed(&self) -> bool {
-        let has_others = self.reader.as_ref().is_some_and(|reader| reader.has_others);
-        self.expiry.is_enabled() || self.filter.is_some() || self.finds_holes || has_others
+        self.expiry.is_enabled() || self.filter.is_some() || self.finds_holes || self.reader.is_some()
     }
 
     /// Like [`RecordChecks::check_records`], but decodes nothing if there is nothing to check.
@@ -110,8 +106,10 @@ impl RecordChecks {
                 // Compaction has removed the records before it.
                 add(&mut withheld.unwanted, next..record.offset);
                 next = record.offset + 1;
-                let named =
-                    self.reader.as_ref().and_then(|it| is_recipient((&it.topic, &it.group), record.headers));
+                let named = self
+                    .reader
+                    .as_ref()
+                    .and_then(|it| Some(recipient(&it.topic, record.headers)? == it.group.as_bytes()));
                 let matches = || self.filter.as_ref().is_none_or(|it| it.accepts(record.key, record.headers));
                 if !named.unwrap_or_else(matches) {
                     add(&mut withheld.unwanted, record.offset..next);

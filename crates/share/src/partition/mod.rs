@@ -333,12 +333,12 @@ impl SharePartition {
         self.silent.left(member);
     }
 
-    /// For a member that stops in the middle of a poll. It has begun at most the first of its remaining records, so the
-    /// others use no delivery attempt.
-    pub(crate) fn release_unstarted(&mut self, member: &str, now: Mono) {
+    /// For a member that stops in the middle of a poll. It has begun at most `started` (0 or 1) of its records,
+    /// so the others use no delivery attempt.
+    pub(crate) fn release_unstarted(&mut self, member: &str, mut started: i64, now: Mono) {
         self.expire(now);
         let Some(number) = self.holders.find(member) else { return };
-        let (mut from, mut started) = (self.ranges.start(), 1);
+        let mut from = self.ranges.start();
         while let Some(found) = self.ranges.next(from, |range| range.members & number.bit() != 0) {
             let DeliveryRange { offsets, delivery } = found;
             from = offsets.last + 1;

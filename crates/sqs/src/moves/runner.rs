@@ -89,7 +89,8 @@ impl MoveRunner {
     /// The source queue and the status of the task. `None` once it has ended, or its queue is deleted.
     fn state(&self, task: &MoveTask) -> Option<(SqsQueue, MoveStatus)> {
         let image = self.broker.metadata().image();
-        let source = self.source.renewed(&image).ok().filter(|it| it.topic.id == self.source.topic.id)?;
+        let source =
+            self.source.renewed_with_group(&image).ok().filter(|it| it.topic.id == self.source.topic.id)?;
         let stored = tasks_of(&image, &source).into_iter().find(|it| it.id == task.id && it.is_active())?;
         Some((source, stored.status))
     }

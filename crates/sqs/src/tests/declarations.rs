@@ -12,8 +12,8 @@ fn neutral_values_and_the_default_size_need_no_setting() {
         "RedriveAllowPolicy": r#"{ "redrivePermission": "allowAll" }"#, "MaximumMessageSize": "1048576",
     }});
     let wanted = attributes::to_set(&request::parse(body.to_string().as_bytes()).unwrap()).unwrap();
-    assert_eq!(wanted.settings(MAX_BYTES), []);
-    assert_eq!(wanted.settings(1024), [("drave.sqs.max.message.bytes", "1048576".into())]);
+    assert_eq!(wanted.settings(&|_| MAX_BYTES), []);
+    assert_eq!(wanted.settings(&|_| 1024), [("drave.sqs.max.message.bytes", "1048576".into())]);
 }
 
 #[test]

@@ -15,13 +15,13 @@ pub const MAY_REPEAT: u64 = 1 << 62;
 /// the record in another topic is for all groups.
 pub const RECIPIENT: &str = "drave.sqs.recipient";
 
-/// Whether a record is for this group alone, or for another one. `None` if it is for all groups of the topic.
-pub fn is_recipient<'a>(
-    (topic, group): (&str, &str),
+/// The only group for which a record of this topic is. `None` if it is for all groups.
+pub fn recipient<'a>(
+    topic: &str,
     headers: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>,
-) -> Option<bool> {
+) -> Option<&'a [u8]> {
     let value = headers.filter(|(name, _)| *name == RECIPIENT.as_bytes()).last()?.1?;
-    Some(value.strip_prefix(topic.as_bytes())?.strip_prefix(b"/")? == group.as_bytes())
+    value.strip_prefix(topic.as_bytes())?.strip_prefix(b"/")
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

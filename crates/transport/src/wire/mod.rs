@@ -17,6 +17,7 @@ pub mod leases;
 pub mod node_identity;
 pub mod otlp;
 pub mod produce_group;
+pub mod queues;
 pub mod replica_fetch;
 pub mod replica_stream;
 pub mod response;

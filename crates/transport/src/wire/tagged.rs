@@ -43,6 +43,8 @@ pub const CLOCK: i32 = 10_000;
 pub const REBALANCES: i32 = 10_000;
 /// A field of a partition in OffsetFetch: an earlier committed offset, and the time since its commit in milliseconds.
 pub const EARLIER_COMMIT: i32 = 10_000;
+/// A field of a partition in OffsetFetch: for how many milliseconds a stuck consumer has stood at the offset.
+pub const STUCK_MS: i32 = 10_001;
 /// A field of the response to OffsetFetch: the progress of the group in the last hour, the oldest sample first. Each
 /// has its time in milliseconds since the epoch, the number of consumed records, and that of all records.
 pub const PROGRESS: i32 = 10_001;
@@ -116,6 +118,8 @@ pub const TRANSACTION: i32 = 10_020;
 pub const PERMISSIONS: i32 = 10_021;
 /// A backup has the coordinators hold back commits, and the leaders name their end offsets.
 pub const BACKUP_INSTANT: i32 = 10_022;
+/// Saves and restores the group of a deleted queue, in the messages of [`super::queues`].
+pub const QUEUE: i32 = 10_023;
 
 /// A field of ListGroups, without a value, which the response repeats. It then lists only the groups that can be
 /// pruned, each with this field: the milliseconds since its last use, the number of its offsets, and 1 if it is
@@ -125,10 +129,19 @@ pub const UNUSED: i32 = 10_000;
 
 /// A field of a topic in CreateTopics. With it, a request restores the deleted topic of this name. The value is its id,
 /// or empty if no other deleted topic has the name. Such a request asks for a validation only, so that Kafka
-/// creates nothing. In the response, the field confirms the restore.
+/// creates nothing. In the response, the field confirms the restore, and has the [`super::queues::SavedQueue`], if any.
 pub const RESTORE: i32 = 10_000;
 /// A field of a topic in CreateTopics, beside [`RESTORE`]: a newer topic of this name is deleted.
 pub const REPLACE: i32 = 10_001;
+/// A field of a topic in CreateTopics, or of a group in IncrementalAlterConfigs: a [`super::queues::PartClaim`] on that
+/// topic, or on the group's dead-letter topic. Without the permissions for it, the field is ignored.
+pub const OWNER: i32 = 10_002;
+
+/// An empty field of the ShareAcknowledge that closes a session: the member has begun none of its locked records.
+pub const UNSTARTED: i32 = 10_000;
+
+/// A field of the response to DeleteAcls: a line for each copy of records that the deletion has stopped.
+pub const STOPPED_COPIES: i32 = 10_000;
 
 /// A field of a partition in the response to a ShareAcknowledge for a redrive: the numbers of records that were
 /// changed, that are deleted, and that the group has not given up.

@@ -11,5 +11,6 @@ mod logins;
 mod page;
 mod retries;
 mod suites;
+mod teams;
 mod terraform;
 mod undo;

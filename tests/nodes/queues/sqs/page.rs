@@ -6,8 +6,18 @@ use crate::support::cluster::{BOTH, Cluster};
 use crate::support::process::{Running, require, run, wait_until};
 use crate::support::python::python;
 use crate::support::terminal::Terminal;
+use std::process::Command;
 
 pub(super) const PAGE: &str = include_str!("../../../../docs/use/sqs.md");
+
+/// A command line in the user's directory, with the Python clients and the variable of `drave dev`.
+pub(super) fn command(sqs: &SqsCluster, user: &User, line: &str) -> Command {
+    let (home, mut command) = (user.home.path(), user.command("sh", &["-ec", line]));
+    let path = format!("{}:{}:/usr/bin:/bin", home.display(), python().parent().unwrap().display());
+    command.current_dir(home).env("PATH", path).env("DRAVE_SQS_URL", sqs.endpoints.urls("http"));
+    command.env("AWS_EC2_METADATA_DISABLED", "true");
+    command
+}
 
 #[test]
 #[ignore = "needs curl, jq, Python clients"]
@@ -20,12 +30,9 @@ fn the_examples_print_what_the_page_shows() {
     for (file, program) in ["mails.py", "tasks.py"].into_iter().zip(programs) {
         std::fs::write(home.join(file), program).unwrap();
     }
-    let path = format!("{}:{}:/usr/bin:/bin", home.display(), python().parent().unwrap().display());
     assert_eq!(documented(PAGE).count(), 5);
     for (line, expected) in documented(PAGE) {
-        let mut command = user.command("sh", &["-ec", line]);
-        command.current_dir(home).env("PATH", &path).env("DRAVE_SQS_URL", sqs.endpoints.urls("http"));
-        command.env("AWS_EC2_METADATA_DISABLED", "true");
+        let mut command = command(&sqs, &user, line);
         if line.starts_with("celery ") {
             // The time and the number of the process differ.
             let (_, logged) = expected.rsplit_once(']').unwrap();
@@ -46,12 +53,8 @@ pub(super) fn follow_with_programs(page: &str, files: &[&str]) {
     for (file, text) in files.iter().zip(page.split("```python\n").skip(1)) {
         std::fs::write(home.join(file), text.split("```").next().unwrap()).unwrap();
     }
-    let path = format!("{}:{}:/usr/bin:/bin", home.display(), python().parent().unwrap().display());
     assert!(documented(page).count() >= 3);
     for (line, expected) in documented(page) {
-        let mut command = user.command("sh", &["-ec", line]);
-        command.current_dir(home).env("PATH", &path).env("DRAVE_SQS_URL", sqs.endpoints.urls("http"));
-        command.env("AWS_EC2_METADATA_DISABLED", "true");
-        assert_shows(line, &Terminal::start(command, 0).finish("").ok(), expected);
+        assert_shows(line, &Terminal::start(command(&sqs, &user, line), 0).finish("").ok(), expected);
     }
 }

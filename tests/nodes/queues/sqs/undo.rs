@@ -28,18 +28,20 @@ fn visibility_timeout(queue: &JsonClient) -> serde_json::Value {
 fn the_restore_brings_back_the_progress_and_the_attributes() {
     for uses_sqs in [true, false] {
         let (_sqs, user, mails) = mails();
+        mails.call("SendMessage", json!({"MessageBody": "later", "DelaySeconds": 900}));
         if uses_sqs {
             mails.call("DeleteQueue", json!({}));
         } else {
             user.drave("queue delete mails --yes").ok();
         }
         let restore = user.drave("topic restore mails");
-        assert!(restore.err.contains("run drave topic restore dlq.sqs.mails"), "{restore}");
         assert!(!restore.err.contains("not restored") && restore.status.success(), "{restore}");
         assert_eq!(visibility_timeout(&mails), "900");
         mails.finish(&["waits"]);
         mails.take(0);
-        assert!(!user.drave("config show topic mails").ok().contains("saved"));
+        for part in ["schedule\tdelay.sqs.mails\t1\t", "dead letters\tdlq.sqs.mails\t"] {
+            user.await_text("queue show mails", part);
+        }
     }
 }
 
@@ -53,7 +55,10 @@ fn a_new_queue_starts_clean_and_keeps_its_group() {
     let restore = user.drave("topic restore mails --replace --yes");
     assert!(restore.err.contains("a group of that name is in use") && restore.status.success(), "{restore}");
     assert_eq!(visibility_timeout(&mails), "30");
-    assert!(user.drave("config show topic mails").ok().contains("saved"), "a later restore can use it");
+    assert!(
+        restore.err.contains("delay.sqs.mails was not restored: a newer topic has its name"),
+        "{restore}"
+    );
 }
 
 #[test]

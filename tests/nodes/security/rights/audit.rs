@@ -14,7 +14,7 @@ use serde_json::json;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use transport::wire::integrity::IntegrityRequest;
-use transport::wire::tagged::{BACKUP, BALANCER, INTEGRITY, MIRROR, SCHEMA_REQUEST, SQS_SECRET};
+use transport::wire::tagged::{BACKUP, BALANCER, INTEGRITY, MIRROR, QUEUE, SCHEMA_REQUEST, SQS_SECRET};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
@@ -118,11 +118,13 @@ fn each_private_call_that_changes_something_has_an_event_without_secrets() {
         (MIRROR, mirror.to_string().into(), "Mirror:m", "failure"),
         (SCHEMA_REQUEST, schema.to_string().into(), "Subject:a/b", "success"),
         (SQS_SECRET, json!("nobody").to_string().into(), "User:nobody", "failure"),
+        (QUEUE, json!({"save": {"queue": "jobs", "parts": []}}).to_string().into(), "Topic:jobs", "success"),
     ];
+    wire.create_topic("jobs", 1);
     let audited =
         PRIVATE_CALLS.iter().filter(|row| ![AuditClass::NoEvent, AuditClass::Access].contains(&row.audit));
     assert!(audited.map(|row| row.tag).eq(calls.iter().map(|call| call.0)));
-    let names = ["Integrity", "Backup", "Balancer", "Mirror", "SchemaRegistry", "Sqs"];
+    let names = ["Integrity", "Backup", "Balancer", "Mirror", "SchemaRegistry", "Sqs", "Queue"];
     for ((tag, field, resource, outcome), name) in calls.into_iter().zip(names) {
         wire.call(0, &DescribeClusterRequest::default().with_unknown_tagged_field(tag, field));
         let client = json!({"principal": "User:admin", "address": "127.0.0.1", "listener": "USERS", "client_id": "test"});

@@ -54,6 +54,7 @@ fn calls() -> Vec<(i32, Bytes, &'static [&'static str])> {
         (LEASES, json(r#"{"group":"g","topic":"NIL","partitions":[],"action":"Count"}"#), EVERYBODY),
         (SQS_SECRET, json(r#""nobody""#), ADMINISTRATORS),
         (TRANSACTION, json(r#"{"Sync":[{"topic":"NIL","partition":0},0]}"#), BROKERS),
+        (QUEUE, json(r#"{"save":{"queue":"q","group":null,"parts":[]}}"#), EVERYBODY),
         (PERMISSIONS, json(r#"[3,2,["orders"]]"#), EVERYBODY),
     ]
 }

@@ -7,6 +7,7 @@ use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition, OffsetAt};
 use common::seam::Clock;
 use common::types::{ErrorCode, LagTrend, counted};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
@@ -63,8 +64,22 @@ pub(crate) async fn add_summary(
         });
     let activity: Vec<String> = [rates].into_iter().chain(rebalances).collect();
     table.add_fact("activity", activity.clone().into());
-    [state, lag_line(&progress, rows)].into_iter().chain(activity).for_each(|line| table.add_heading(line));
+    let stuck = stuck_records(group);
+    let stuck_lines = stuck.iter().filter_map(|record| Some(record["text"].as_str()?.to_owned()));
+    let lines = [state, lag_line(&progress, rows)].into_iter().chain(stuck_lines).chain(activity);
+    lines.for_each(|line| table.add_heading(line));
+    table.add_fact("stuck", stuck.into());
     Ok(())
+}
+
+/// The records at which consumers are stuck, with their places for the console's links.
+fn stuck_records(group: &ConsumerGroup) -> Vec<Value> {
+    let record = |(place @ (topic, partition), ms): (&NamedPartition, &u64)| {
+        let (offset, time) = (group.committed.get(place)?, duration_text(*ms));
+        let text = format!("stuck: partition {partition} of {topic} has stood at offset {offset} for {time}");
+        Some(json!({ "text": text, "topic": topic, "partition": partition, "offset": offset.to_string() }))
+    };
+    group.stuck_ms.iter().filter_map(record).collect()
 }
 
 /// A group that is stuck at damaged records must still be shown.
@@ -116,7 +131,8 @@ fn written(rows: &[GroupLagRow], begun: &BTreeMap<NamedPartition, i64>) -> i64 {
 
 /// The rate at which the committed offsets advance.
 fn read(group: &ConsumerGroup) -> Option<f64> {
-    let rates = group.earlier.iter().filter_map(|(place, earlier)| {
+    let moving = group.earlier.iter().filter(|(place, _)| !group.stuck_ms.contains_key(*place));
+    let rates = moving.filter_map(|(place, earlier)| {
         let records = (group.committed.get(place)? - earlier.offset).max(0);
         Some(records as f64 * 1e3 / earlier.age_ms.max(1) as f64)
     });

@@ -52,9 +52,9 @@ pub(super) async fn delete(
         topics.join(", "),
         shell_word(&removal.group.name)
     );
-    if let Err(error) = removal.save_group(&mut cluster.optional(), &inventory, queue).await {
+    if let Err(error) = removal.save(cluster, &inventory, queue).await {
         screen.warn(format!(
-            "drave topic restore will not bring back the group's progress and settings: {error}"
+            "drave topic restore will bring back only the queue's topic, without its group: {error}"
         ))?;
     }
     screen.on_interrupt(&advice);
@@ -72,7 +72,7 @@ pub(super) async fn delete(
 }
 
 /// `None` if the group does not exist, or outlives the queue.
-async fn deleted_redrive_group(
+pub(super) async fn deleted_redrive_group(
     cluster: &mut ClusterClient,
     removal: &QueueRemoval,
 ) -> Result<Option<String>, ClientError> {
@@ -129,7 +129,7 @@ fn objection(inventory: &QueueInventory, queue: &str) -> Option<String> {
     if groups.len() > 1 {
         let groups = groups.join(", ");
         return Some(format!(
-            "it keeps its jobs for the groups {groups}; remove all but one from drave.queue.groups first"
+            "it keeps its jobs for the groups {groups}; remove all but one with drave queue remove-group first"
         ));
     }
     let mut topics = inventory.schedules_of(queue).into_iter().chain([queue]);

@@ -12,6 +12,7 @@ use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use std::time::Duration;
 use tokio::time::Instant;
+use transport::wire::queues::SavedQueue;
 use transport::wire::tagged;
 
 /// Includes the elections that replace leaders without a log.
@@ -36,24 +37,25 @@ pub(crate) async fn restore(
     }
     // Repeating --replace would delete the restored topic.
     screen.on_interrupt(&format!("the topic may already be restored: check with drave topic show {topic}"));
-    let id = restore_metadata(cluster, topic, id, replaces).await?;
+    let (id, saved) = restore_metadata(cluster, topic, id, replaces).await?;
     let outcome = await_restored(cluster, screen, topic, id).await;
-    let warnings = match client::restore_queue_group(&mut cluster.optional(), (topic, id), replaces).await {
-        Ok(warnings) => warnings,
-        Err(error) => vec![format!("if {topic} is a queue, its deleted group was not restored: {error}")],
-    };
+    let warnings =
+        match client::finish_queue_restore(&mut cluster.optional(), (topic, id), &saved, replaces).await {
+            Ok(warnings) => warnings,
+            Err(error) => vec![format!("if {topic} is a queue, its deleted group was not restored: {error}")],
+        };
     warnings.into_iter().try_for_each(|warning| screen.warn(warning))?;
     outcome
 }
 
 /// `id` chooses one of several deleted topics. With `replaces`, a newer topic of the same name is deleted.
-/// Returns the id of the restored topic.
+/// Returns the id of the restored topic, and what was deleted with it.
 async fn restore_metadata(
     cluster: &mut ClusterClient,
     topic: &str,
     id: Option<Uuid>,
     replaces: bool,
-) -> Result<Uuid, CommandError> {
+) -> Result<(Uuid, SavedQueue), CommandError> {
     let id = id.map(|id| Bytes::copy_from_slice(id.as_bytes()));
     let mut wanted = creatable(topic, None, None, &[]);
     wanted.unknown_tagged_fields.insert(tagged::RESTORE, id.unwrap_or_default());
@@ -68,13 +70,12 @@ async fn restore_metadata(
         let subject = format!("topic {topic}");
         ClientError::check(&subject, result.error_code, result.error_message.as_deref())?;
     }
-    let is_restored =
-        |result: &&CreatableTopicResult| result.unknown_tagged_fields.contains_key(&tagged::RESTORE);
-    if let Some(restored) = response.topics.iter().find(is_restored) {
-        Ok(restored.topic_id)
-    } else {
-        Err(CommandError::Refused("this cluster does not support restoring topics".into()))
-    }
+    let restored = |result: &CreatableTopicResult| {
+        let saved = serde_json::from_slice(result.unknown_tagged_fields.get(&tagged::RESTORE)?);
+        Some((result.topic_id, saved.unwrap_or_default()))
+    };
+    let unsupported = || CommandError::Refused("this cluster does not support restoring topics".into());
+    response.topics.iter().find_map(restored).ok_or_else(unsupported)
 }
 
 /// Waits until every partition of the restored topic can be read.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 /// The longest time without a heartbeat, or a look at the other leaders.
-const WAIT: Duration = Duration::from_millis(500);
+pub(super) const WAIT: Duration = Duration::from_millis(500);
 /// The most records that are locked at once, as in Java clients.
 const MAX_RECORDS: u64 = 500;
 /// Without a record for this time, a partition that the group has never read has none for it.
@@ -33,6 +33,23 @@ pub(crate) struct SharedSelection<'a> {
     /// Rejects a record that does not have the expected type, and goes on.
     pub rejects_unreadable: bool,
     pub decoder: Option<&'a RecordDecoder>,
+}
+
+impl SharedSelection<'_> {
+    /// Whether the group has finished all records, and that ends the selection. Other members may still have some.
+    pub(super) async fn is_complete(
+        &self,
+        cluster: &mut ClusterClient,
+        quiet_since: Instant,
+    ) -> Result<bool, ClientError> {
+        if !self.until_end {
+            return Ok(false);
+        }
+        let offsets = cluster.shared_offsets(self.group).await?;
+        let mut own = offsets.iter().filter(|((topic, _), _)| self.topics.contains(topic));
+        let is_settled = quiet_since.elapsed() >= SETTLED;
+        Ok(own.all(|(_, offsets)| offsets.lag.map_or(is_settled, |lag| lag == 0)))
+    }
 }
 
 /// Prints records until the selection is complete or a signal stops the command. Returns their number.
@@ -117,19 +134,10 @@ impl SharedConsumption<'_> {
         let received = self.cluster.receive(&mut self.member, left.min(MAX_RECORDS) as i32, wait).await?;
         if !received.ranges.is_empty() || !self.member.has_partitions() {
             self.quiet_since = Instant::now();
-        } else if self.selection.until_end && self.has_finished().await? {
+        } else if self.selection.is_complete(self.cluster, self.quiet_since).await? {
             return Ok(None);
         }
         Ok(Some(received))
-    }
-
-    /// Whether the group has finished all records of its partitions. Other members may still have some.
-    async fn has_finished(&mut self) -> Result<bool, ClientError> {
-        let offsets = self.cluster.shared_offsets(self.selection.group).await?;
-        let own = offsets.iter().filter(|((topic, _), _)| self.selection.topics.contains(topic));
-        let lags: Vec<Option<i64>> = own.map(|(_, offsets)| offsets.lag).collect();
-        let is_settled = self.quiet_since.elapsed() >= SETTLED;
-        Ok(lags.iter().all(|lag| lag.map_or(is_settled, |lag| lag == 0)))
     }
 
     /// Sends heartbeats while `work` waits, such as for a slow reader of the output.

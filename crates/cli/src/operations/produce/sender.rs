@@ -24,9 +24,16 @@ use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::{Codec, Compression};
 use tokio::time::Instant;
+use transport::wire::queues::{QUEUE_FULL, SCHEDULE_FULL};
 
 /// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
 const MAX_REQUEST_BYTES: usize = (100 << 20) - 1024;
+const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
+
+/// A full queue or schedule has the error code of missing replicas, the only one after which all producers retry.
+fn is_full(error: &ClientError) -> bool {
+    matches!(error, ClientError::Refused { why, .. } if [QUEUE_FULL, SCHEDULE_FULL].iter().any(|full| why.starts_with(full)))
+}
 
 pub(crate) struct LineProducer<'a> {
     cluster: &'a mut ClusterClient,
@@ -38,7 +45,8 @@ pub(crate) struct LineProducer<'a> {
     pub stop: Interruption,
     /// Chooses the partition for records without a key.
     turn: usize,
-    has_waited: bool,
+    /// The time at which the user was last told of a wait.
+    told_of_wait: Option<Instant>,
     /// Uncompressed bytes of imported records, by partition.
     imported: BTreeMap<usize, u64>,
     import_warning: ImportWarning,
@@ -53,6 +61,8 @@ pub(crate) struct SendOptions {
     pub batch_records: u32,
     /// How long a batch waits for a full queue or for in-sync replicas.
     pub wait: Duration,
+    /// That limit does not apply to a full queue, because the source of the input will not send it again.
+    pub outwaits_queue: bool,
     /// Ignores the partitions of exported records.
     pub repartition: bool,
     /// Imports records even if the topic's settings would delete or reject them.
@@ -71,6 +81,7 @@ impl SendOptions {
             codec,
             batch_records: BATCH_RECORDS,
             wait,
+            outwaits_queue: false,
             repartition: false,
             force: false,
             encoders: vec![],
@@ -124,7 +135,7 @@ impl<'a> LineProducer<'a> {
             options,
             stop: Interruption::default(),
             turn: uuid::Uuid::new_v4().as_fields().0 as usize,
-            has_waited: false,
+            told_of_wait: None,
             imported: BTreeMap::new(),
             import_warning: ImportWarning::None,
             written: WrittenLines::default(),
@@ -326,11 +337,15 @@ impl<'a> LineProducer<'a> {
                 }
                 Err(error) => error,
             };
+            let has_no_limit = self.options.outwaits_queue && is_full(&error);
             match error.code() {
                 // The broker has appended nothing, so a retry cannot duplicate records.
-                Some(ErrorCode::NotEnoughReplicas) if begun.elapsed() < self.options.wait => {
-                    if !std::mem::replace(&mut self.has_waited, true) {
-                        warn(&format!("{error}; retrying"));
+                Some(ErrorCode::NotEnoughReplicas) if has_no_limit || begun.elapsed() < self.options.wait => {
+                    if self.told_of_wait.is_none_or(|told| told.elapsed() >= REMINDER_INTERVAL) {
+                        self.told_of_wait = Some(Instant::now());
+                        let action =
+                            if has_no_limit { "waiting for room (--wait sets a limit)" } else { "retrying" };
+                        warn(&format!("{error}; {action}"));
                     }
                     self.stop.cancel(backoff.wait()).await;
                 }

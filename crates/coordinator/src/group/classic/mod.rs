@@ -123,6 +123,10 @@ impl Group for ClassicGroup {
         self.members.memory() + self.pending.memory()
     }
 
+    fn max_poll_interval(&self) -> Duration {
+        self.rebalance_timeout()
+    }
+
     fn member_count(&self) -> usize {
         self.members.len()
     }

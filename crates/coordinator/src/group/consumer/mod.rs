@@ -94,6 +94,12 @@ impl Group for ConsumerProtocolGroup {
         self.memory + self.subscribed.memory()
     }
 
+    fn max_poll_interval(&self) -> std::time::Duration {
+        common::types::millis(
+            self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0),
+        )
+    }
+
     fn member_count(&self) -> usize {
         self.members.size()
     }

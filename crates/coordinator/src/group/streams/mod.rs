@@ -85,6 +85,12 @@ impl Group for StreamsProtocolGroup {
         self.memory + self.volatile.reports.memory()
     }
 
+    fn max_poll_interval(&self) -> std::time::Duration {
+        common::types::millis(
+            self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0),
+        )
+    }
+
     fn member_count(&self) -> usize {
         self.members.size()
     }

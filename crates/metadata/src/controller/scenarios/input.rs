@@ -6,6 +6,7 @@ use crate::change::*;
 use crate::features;
 use crate::image::{BrokerEndpoint, ConfigResource, ResourceKind, SupportedFeature};
 use crate::principals::ConfigRequester;
+use crate::queue_records::PartOwner;
 use ::placement::MoveReason;
 use ::placement::report::BalancerRequest;
 use common::quota::{EntityName, QuotaEntity, QuotaKind};
@@ -40,6 +41,7 @@ pub(super) fn submit(world: &mut World, verb: &str, rest: &str, items: &str) -> 
         "logs-missing" => world.submit(logs_missing(&words, &items, world), nothing),
         "unregister" => world.submit(UnregisterBroker { id: broker(&words) }, nothing),
         "create-topics" => world.submit(create_topics(&words, &items), |answers| output::created(answers)),
+        "create-parts" => world.submit(create_parts(&words, &items), |answers| output::created(answers)),
         "delete-topics" => world.submit(delete_topics(&words, &items), |answers| output::deleted(answers)),
         "restore-topics" => world.submit(restore_topics(&items), |answers| output::created(answers)),
         "finish-deletions" => {
@@ -488,6 +490,15 @@ fn create_topics(words: &Words<'_>, items: &[Words<'_>]) -> CreateTopics {
         validate_only: words.has("validate-only"),
         requester: requester(words),
     }
+}
+
+/// `dlq.jobs queue=jobs group=workers`
+fn create_parts(words: &Words<'_>, items: &[Words<'_>]) -> CreateQueueParts {
+    let owners = items.iter().filter_map(|item| {
+        let (queue, group) = (item.value("queue")?.to_owned(), item.value("group").map(str::to_owned));
+        Some((item.name(0), PartOwner { queue, group, is_adopted: false }))
+    });
+    CreateQueueParts { create: create_topics(words, items), owners: owners.collect() }
 }
 
 /// `0:1,2/1:2,3`

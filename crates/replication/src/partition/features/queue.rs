@@ -7,6 +7,7 @@ use common::types::{ErrorCode, LeaderEpoch, Offset};
 use config::TopicConfig;
 use storage::sync::Mutex;
 use tokio::sync::Notify;
+use transport::wire::queues::QUEUE_FULL;
 
 /// Deleted segments wait up to a second for their removal. Beyond this size, or the limit if that is higher, they count
 /// towards `drave.queue.max.bytes`, so that they cannot fill the disk.
@@ -14,7 +15,6 @@ const MAX_DELETED_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueueSettings {
-    has_recipients: bool,
     /// `drave.queue.groups`
     groups: Vec<String>,
     /// `drave.queue.max.bytes`
@@ -61,7 +61,6 @@ impl QueueSettings {
         let limit = |value: i64| u64::try_from(value).unwrap_or(u64::MAX);
         (!topic.queue_groups.is_empty()).then(|| QueueSettings {
             groups: topic.queue_groups.clone(),
-            has_recipients: topic.queue_groups.len() > 1 || topic.queue_checks_recipients,
             max_bytes: limit(topic.queue_max_bytes),
             max_records: limit(topic.queue_max_records),
             fifo: FifoSettings::of(topic),
@@ -91,9 +90,10 @@ impl<'a> ReplicaQueue<'a> {
         self.replica.settings.load().queue.as_ref().map_or(vec![], |queue| queue.groups.clone())
     }
 
-    /// Whether a group may meet records that are addressed to another one. `None` unless the topic is a queue.
-    pub fn has_recipients(&self) -> Option<bool> {
-        self.replica.settings.load().queue.as_ref().map(|queue| queue.has_recipients)
+    /// Whether records of this topic can reach a queue: it is one, or is a schedule.
+    pub fn may_have_recipients(&self) -> bool {
+        let settings = self.replica.settings.load();
+        settings.queue.is_some() || settings.timing.as_ref().is_some_and(|timing| timing.is_schedule)
     }
 
     pub fn backlog(&self) -> QueueBacklog {
@@ -163,8 +163,7 @@ impl<'a> ReplicaQueue<'a> {
             return Ok(());
         }
         let groups = queue.groups.join(", ");
-        let message =
-            format!("the queue is full until each of these groups has processed more records: {groups}");
+        let message = format!("{QUEUE_FULL} until each of these groups has processed more records: {groups}");
         Err(AppendRejected { message: Some(message), ..ErrorCode::NotEnoughReplicas.into() })
     }
 

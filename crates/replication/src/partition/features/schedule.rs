@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 use storage::batch::Prepared;
 use storage::sync::{AtomicI64, Mutex};
 use storage::validate::ValidationRules;
+use transport::wire::queues::SCHEDULE_FULL;
 
 #[derive(Debug, Default)]
 pub(super) struct ScheduleState {
@@ -62,13 +63,12 @@ impl<'a> ReplicaSchedule<'a> {
             *self.state.timing_mistake.lock() = Some((mistake, now));
         }
         if self.is_full() && checked.adds_records {
-            let message = "the schedule topic is full (drave.schedule.max.records) until pending records \
-             are delivered or cancelled";
+            let message = format!(
+                "{SCHEDULE_FULL} (drave.schedule.max.records) until pending records \
+             are delivered or cancelled"
+            );
             // Clients retry after this error.
-            return Err(AppendRejected {
-                message: Some(message.into()),
-                ..ErrorCode::NotEnoughReplicas.into()
-            });
+            return Err(AppendRejected { message: Some(message), ..ErrorCode::NotEnoughReplicas.into() });
         }
         Ok(())
     }

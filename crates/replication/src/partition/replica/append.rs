@@ -42,6 +42,8 @@ pub struct ProducerAppend {
     pub request: ProduceRequestId,
     /// Needed if the first batch begins a transaction in this partition.
     pub guard: Option<VerificationGuard>,
+    /// `None` if the records reach no queue, or come from a broker.
+    pub recipients: Option<Box<super::AllowedRecipients>>,
 }
 
 /// The state of the whole broker that decides on the appends of producers.
@@ -101,7 +103,13 @@ impl AppendOutcome {
 impl ProducerAppend {
     /// A batch of this broker, outside of transactions.
     pub fn one(batch: Bytes, acks: Acks) -> ProducerAppend {
-        ProducerAppend { batches: [batch].into(), acks, request: ProduceRequestId::default(), guard: None }
+        ProducerAppend {
+            batches: [batch].into(),
+            acks,
+            request: ProduceRequestId::default(),
+            guard: None,
+            recipients: None,
+        }
     }
 }
 
@@ -149,7 +157,7 @@ impl Replica {
         now: Now,
         unsent: &mut UnsentAppends,
     ) -> AppendResults {
-        let ProducerAppend { batches, acks, request, guard } = append;
+        let ProducerAppend { batches, acks, request, guard, recipients: _ } = append;
         let (acks, request, settings) = (*acks, *request, self.settings.load());
         let terms =
             AppendTerms { acks, origin: AppendOrigin::Client, guard: *guard, required_epoch: None, request };
@@ -263,7 +271,7 @@ impl Replica {
     ) -> SmallVec<Admission, 1> {
         let mut admissions = SmallVec::with_capacity(append.batches.len());
         for batch in &append.batches {
-            match self.admit(batch, append.acks, settings, now) {
+            match self.admit(batch, append, settings, now) {
                 Admission::Decided(Err(rejected)) if rejected.needs_schemas() => {
                     return append
                         .batches
@@ -277,13 +285,22 @@ impl Replica {
         admissions
     }
 
-    fn admit(&self, batch: &Bytes, acks: Acks, settings: &ReplicaSettings, now: Now) -> Admission {
+    fn admit(
+        &self,
+        batch: &Bytes,
+        append: &ProducerAppend,
+        settings: &ReplicaSettings,
+        now: Now,
+    ) -> Admission {
         if let Err(rejected) = self.check_space() {
             return Admission::Decided(Err(rejected));
         }
-        match self.features.admit(self.view(), settings, batch, now) {
+        let admitted = self.features.admit(self.view(), settings, batch, now);
+        let has_recipients =
+            |prepared| append.recipients.iter().try_for_each(|it| it.check(batch)).map(|()| prepared);
+        match admitted.and_then(has_recipients) {
             Ok(batch) => Admission::Accepted(batch),
-            Err(rejected) => Admission::Decided(self.reject_unless_stored(batch, acks, rejected)),
+            Err(rejected) => Admission::Decided(self.reject_unless_stored(batch, append.acks, rejected)),
         }
     }
 

@@ -23,6 +23,7 @@ mod transactions;
 mod unsent;
 
 pub use super::faults::LogFault;
+pub use super::features::AllowedRecipients;
 pub use super::features::{AcceptedSchemas, PinRequest, QueueBacklog, TierUsage};
 pub(super) use append::ProduceGuards;
 pub use append::{Acks, AppendOutcome, AppendResults, ProducerAppend, ProducerBatches};

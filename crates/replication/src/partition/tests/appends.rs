@@ -42,7 +42,8 @@ impl Replica {
         now: Now,
     ) -> Vec<AppendResult> {
         let batches = group.iter().flatten().cloned().collect();
-        let append = ProducerAppend { batches, acks, request: ProduceRequestId::default(), guard };
+        let append =
+            ProducerAppend { batches, acks, request: ProduceRequestId::default(), guard, recipients: None };
         let mut results = self.append_batches(&append, now, &mut UnsentAppends::default()).into_iter();
         group
             .into_iter()

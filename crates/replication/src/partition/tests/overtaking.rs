@@ -41,7 +41,7 @@ impl Leader {
         let (replica, records) = (self.life.replica(TOPIC), numbered(7, sequence));
         // An invalid batch has no effect on the one behind it.
         let batches = self.in_groups.then(Bytes::new).into_iter().chain([records]).collect();
-        let append = ProducerAppend { batches, acks: Acks::All, request, guard: None };
+        let append = ProducerAppend { batches, acks: Acks::All, request, guard: None, recipients: None };
         let outcome = replica.append_batches(&append, self.now, &mut Default::default()).pop().unwrap();
         outcome.map(|done| done.base_offset).map_err(|rejected| rejected.code)
     }

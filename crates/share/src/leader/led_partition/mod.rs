@@ -274,10 +274,10 @@ impl LedPartition {
         self.change_state(|state, now| state.release_member(member, now));
     }
 
-    /// In a queue, see [`SharePartition::release_unstarted`].
-    pub(super) fn release_unstarted(&self, member: &str) {
-        if self.is_queue() {
-            self.change_state(|state, now| state.release_unstarted(member, now));
+    /// See [`SharePartition::release_unstarted`]. Outside a queue, only if the member has said that it began none.
+    pub(super) fn release_unstarted(&self, member: &str, started: i64) {
+        if started == 0 || self.is_queue() {
+            self.change_state(|state, now| state.release_unstarted(member, started, now));
         }
     }
 

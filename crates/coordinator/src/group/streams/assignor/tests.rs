@@ -123,7 +123,7 @@ proptest! {
 
     /// The first thread of each process reports its whole directory. Standby tasks have caught up.
     #[test]
-    fn after_a_restart_each_active_task_has_its_state(mut case in case(), turn in 0..12usize) {
+    fn after_a_restart_each_active_stateful_task_has_its_state(mut case in case(), turn in 0..12usize) {
         let mut stored: BTreeMap<u8, BTreeMap<TaskId, i64>> = BTreeMap::new();
         for (tasks, process) in case.assign(&[]).iter().zip(&case.processes) {
             stored.entry(*process).or_default().extend(tasks.iter().map(|task| (task.id.clone(), 100)));
@@ -135,7 +135,9 @@ proptest! {
         let next = case.assign_with(&[], &reports);
         case.check(&next);
         for (tasks, process) in next.iter().zip(&case.processes) {
-            prop_assert!(tasks.iter().filter(is_active).all(|task| stored[process].contains_key(&task.id)));
+            let mut stateful =
+                tasks.iter().filter(is_active).filter(|task| case.subtopologies[&task.id.subtopology].is_stateful);
+            prop_assert!(stateful.all(|task| stored[process].contains_key(&task.id)));
         }
     }
 
