@@ -127,7 +127,7 @@ def refusals() -> None:
 def earlier_queue() -> None:
     """A standard queue keeps its behaviour whatever its name is."""
     drave("topic create old.fifo --partitions 2 --config drave.queue.groups=old")
-    drave("queue create old.fifo --group old")
+    drave("config set group old share.auto.offset.reset=earliest")
     queue = Queue(sqs, "old.fifo")
     assert "SequenceNumber" not in queue.send_message(MessageBody="job")
     queue.send_message(MessageBody="job")

@@ -79,16 +79,17 @@ def permissions(alice: RoundRobin) -> None:
         refused("AccessDenied", queue.poll)
         refused("AccessDenied", queue.send_message, MessageBody=BODY)
         refused("AccessDenied", queue.send_message_batch, Entries=entries(BODY))
+        refused("AccessDenied", queue.attributes, "VisibilityTimeout")
+        refused("AccessDenied", queue.list_queue_tags)
 
     drave("acl add User:alice --operation write --topic mails")
     drave("acl add User:alice --operation read --group mails")
     catch_up(alice)
     for queue in queues:
-        queue.send_message(MessageBody=BODY)
-        refused("AccessDenied", queue.send_message, MessageBody=BODY, DelaySeconds=1)
+        # A sender may delay its messages, and a reader may see the settings of its group.
+        queue.send_message(MessageBody=BODY, DelaySeconds=1)
+        assert queue.attributes("VisibilityTimeout") == {"VisibilityTimeout": "30"}
         refused("AccessDenied", queue.set_queue_attributes, Attributes={"DelaySeconds": "1"})
-        refused("AccessDenied", queue.attributes, "VisibilityTimeout")
-        refused("AccessDenied", queue.list_queue_tags)
         refused("AccessDenied", queue.tag_queue, Tags={"a": "b"})
         refused("AccessDenied", queue.purge_queue)
         refused("AccessDenied", queue.delete_queue)

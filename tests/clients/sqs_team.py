@@ -49,7 +49,7 @@ with subprocess.Popen(command, cwd=Path(__file__).parent, stdout=sys.stderr) as 
         run_celery("before")
         fail_and_redrive("before")
         for resource in ann.resources:
-            drave(f"acl delete User:ann --operation all {resource} --yes")
+            drave(f"acl delete User:ann --operation all {resource}")
         run_celery("after")
         fail_and_redrive("after")
     finally:
@@ -58,6 +58,6 @@ assert "User:ann" not in drave("status")
 
 # A schedule that is no part of a queue still depends on its creator, and the deletion of the ACL says so.
 app.drave("topic create shop-later --config drave.schedule.target=shop-mails")
-revocation = [HOME / "drave", *"acl delete User:app --operation all --topic shop- --prefix --yes".split()]
+revocation = [HOME / "drave", *"acl delete User:app --operation all --topic shop- --prefix".split()]
 assert "schedule shop-later stops" in subprocess.run(revocation, capture_output=True, text=True, check=True).stderr
 print("ok")

@@ -19,7 +19,8 @@ class Tenant:
         self.properties = HOME / f"{name}.properties"
         self.properties.write_text(
             "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=SCRAM-SHA-256\n"
-            f"sasl.username={name}\nsasl.password=password\n"
+            "sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required "
+            f'username="{name}" password="password";\n'
         )
 
     def attempt(self, words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:

@@ -279,7 +279,8 @@ async fn own_topics(call: &SqsCall<'_>, queue: &SqsQueue) -> SqsResult<Vec<Strin
     let image = call.image();
     let names =
         Vec::from_iter(queue.schedule(&image).iter().chain([&queue.topic]).map(|topic| topic.name.clone()));
-    for name in &names {
+    // A refusal names the queue, whose permissions extend to its own schedule.
+    for name in names.iter().rev() {
         call.require_on_topic(Operation::Delete, name)?;
         refuse_protected(&image, name)?;
     }
