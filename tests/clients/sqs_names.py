@@ -21,7 +21,7 @@ NAMES = ["a-videos", "a-encoders", "a-archivers", "x-audit", "a-photos", "a-othe
 SOURCES = {
     "a-videos": {"a-videos", "a-encoders"},
     "a-encoders": {"a-videos", "a-encoders"},
-    "a-archivers": {"a-videos", "a-archivers", "a-photos"},
+    "a-archivers": {"a-videos", "a-archivers", "a-photos", "a-other"},
     "x-audit": {"a-videos", "x-audit"},
     "a-photos": {"a-photos", "a-archivers"},
     "a-other": {"a-archivers", "a-other"},
