@@ -83,6 +83,16 @@ fn responses() -> Vec<Response> {
 }
 
 #[test]
+fn a_comparison_is_read_as_it_was_written() {
+    let request = Request::Compare(Vote::new_committed(3, 1), Some(id(2, 9))).encode();
+    assert_eq!(
+        (&request[..2], Request::decode(request.clone()).unwrap().encode()),
+        (&[1, 7][..], request.clone())
+    );
+    assert_eq!(hex(&Response::decode(Response::Compare(true).encode()).unwrap().encode()), "010701");
+}
+
+#[test]
 fn frames_have_not_changed() {
     let bytes = frame(258, &records());
     assert_eq!(hex(&bytes), include_str!("golden/frame.hex").trim_end());

@@ -26,6 +26,8 @@ pub(crate) enum Request {
     TransferLeader(TransferLeaderRequest<Types>),
     /// The sender still leads. See [`crate::keep_alive`].
     KeepAlive(Vote),
+    /// The leader has started from a copy that ended with this entry. See [`crate::resumption`].
+    Compare(Vote, Option<LogId>),
 }
 
 /// A chunk of a snapshot. Chunks arrive in order; offset 0 starts a new snapshot.
@@ -52,6 +54,8 @@ pub(crate) enum Response {
     TransferLeader(bool),
     /// Confirms nothing: it extends no lease.
     KeepAlive,
+    /// Whether the member has kept its log, follows the leader, and had no entry that the copy lacks.
+    Compare(bool),
 }
 
 /// The sender knows the entries that it refers to.
@@ -76,7 +80,7 @@ impl Request {
             Request::Vote(vote) | Request::PreVote(vote) => &vote.vote,
             Request::Chunk(chunk) => &chunk.vote,
             Request::TransferLeader(transfer) => transfer.from_leader(),
-            Request::KeepAlive(vote) => vote,
+            Request::KeepAlive(vote) | Request::Compare(vote, _) => vote,
         }
     }
 
@@ -117,6 +121,10 @@ impl Request {
                 out.put_u8(6);
                 vote.put(&mut out);
             }
+            Request::Compare(vote, copied) => {
+                out.put_u8(7);
+                (*vote, *copied).put(&mut out);
+            }
         }
         out.into()
     }
@@ -129,6 +137,7 @@ impl Request {
             (4, body) => decode(body).map(Request::Chunk),
             (5, body) => decode(body).map(Request::TransferLeader),
             (6, body) => decode(body).map(Request::KeepAlive),
+            (7, body) => decode(body).map(|(vote, copied)| Request::Compare(vote, copied)),
             (kind, _) => Err(malformed(format!("unknown kind of request: {kind}"))),
         }
     }
@@ -140,9 +149,11 @@ impl Response {
         match self {
             Response::Append(AppendResponse::HigherVote(vote)) | Response::Installed(vote) => Some(vote),
             Response::Vote(answer) => Some(&answer.vote),
-            Response::Append(_) | Response::Chunk(_) | Response::TransferLeader(_) | Response::KeepAlive => {
-                None
-            }
+            Response::Append(_)
+            | Response::Chunk(_)
+            | Response::TransferLeader(_)
+            | Response::KeepAlive
+            | Response::Compare(_) => None,
         }
     }
 
@@ -170,6 +181,10 @@ impl Response {
                 taken.put(&mut out);
             }
             Response::KeepAlive => out.put_u8(6),
+            Response::Compare(is_same) => {
+                out.put_u8(7);
+                is_same.put(&mut out);
+            }
         }
         out.into()
     }
@@ -182,6 +197,7 @@ impl Response {
             (4, body) => decode(body).map(Response::Installed),
             (5, body) => decode(body).map(Response::TransferLeader),
             (6, body) if body.is_empty() => Ok(Response::KeepAlive),
+            (7, body) => decode(body).map(Response::Compare),
             (kind, _) => Err(malformed(format!("unknown kind of response: {kind}"))),
         }
     }
@@ -192,6 +208,17 @@ fn open(mut bytes: Bytes) -> io::Result<(u8, Bytes)> {
     match bytes.try_get_u8()? {
         VERSION => Ok((bytes.try_get_u8()?, bytes)),
         other => Err(malformed(format!("unknown message version: {other}"))),
+    }
+}
+
+impl Coded for (Vote, Option<LogId>) {
+    fn put(&self, out: &mut Vec<u8>) {
+        self.0.put(out);
+        self.1.put(out);
+    }
+
+    fn get(from: &mut Bytes) -> io::Result<Self> {
+        Ok((Vote::get(from)?, Option::get(from)?))
     }
 }
 

@@ -277,6 +277,12 @@ impl PeerLink {
         let _unreachable = self.call(&Request::KeepAlive(vote), limit).await;
     }
 
+    /// See [`Request::Compare`].
+    pub async fn confirms_copy(self, vote: Vote, copied: Option<LogId>) -> bool {
+        let limit = self.network.round_trips.timeout(self.peer.id, QUERY_TIMEOUT);
+        matches!(self.call(&Request::Compare(vote, copied), limit).await, Ok(Response::Compare(true)))
+    }
+
     /// Whether the peer runs and is reachable on the connection that this member has opened.
     pub async fn responds(self, member: u64) -> bool {
         self.grants(probe(member), QUERY_TIMEOUT).await.is_some()

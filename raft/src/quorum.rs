@@ -221,6 +221,13 @@ impl Quorum {
         LeaderLog::NeedsNewTerm
     }
 
+    /// For a leader whose log is [outdated](LeaderLog::Outdated) by its own evidence: whether these other members have
+    /// kept their logs, and had no entry that this log lacked at its start.
+    pub async fn is_log_confirmed_by(&self, members: &[u64]) -> bool {
+        let status = self.status.borrow().clone();
+        resumption::is_confirmed_by(&self.network, &status, members, self.incoming.last_at_start).await
+    }
+
     /// Returns once a leader lacks entries that this member has applied. The member then takes no further part, and
     /// fetches the leader's log after its next start.
     pub async fn divergence(&self) {

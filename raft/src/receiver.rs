@@ -1,5 +1,6 @@
 //! The receiving side of [`crate::network`].
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,6 +50,10 @@ pub(crate) struct Incoming {
     pub newest_term: watch::Sender<u64>,
     /// Set while the log may lack committed entries: the lowest term in which this member may lead it.
     pub first_unused_term: Mutex<Option<u64>>,
+    /// The end of the log at startup. `None` if it was empty or damaged.
+    pub last_at_start: Option<LogId>,
+    /// The term of the first leader that this process has heard.
+    first_term: OnceLock<u64>,
     /// The leader lacks entries that this member has applied. The next start sets the log aside.
     pub has_diverged: watch::Sender<bool>,
 }
@@ -83,7 +88,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
         Request::Append(append) => incoming.note_leader(&append.vote, append.leader_commit),
         Request::Chunk(chunk) => incoming.note_leader(&chunk.vote, chunk.meta.last_log_id),
         Request::KeepAlive(vote) => incoming.note_leader(vote, None),
-        Request::Vote(_) | Request::PreVote(_) | Request::TransferLeader(_) => {}
+        Request::Vote(_) | Request::PreVote(_) | Request::TransferLeader(_) | Request::Compare(..) => {}
     }
     incoming.note_supply(&request);
     let response = match request {
@@ -109,6 +114,7 @@ pub(crate) async fn handle(raft: &Raft, incoming: &Incoming, request: Bytes) -> 
             Response::TransferLeader(matches!(raft.handle_transfer_leader(transfer).await, Ok(Ok(()))))
         }
         Request::KeepAlive(_) => Response::KeepAlive,
+        Request::Compare(leader, copied) => Response::Compare(incoming.confirms_copy(&leader, copied)),
     };
     Some(response.encode())
 }
@@ -186,6 +192,8 @@ impl Incoming {
             gaps,
             settings,
             candidates,
+            last_at_start: store.last().filter(|_| !store.is_repairing()),
+            first_term: OnceLock::new(),
             store,
             heartbeats,
             leader_probes: LeaderProbes::default(),
@@ -207,6 +215,19 @@ impl Incoming {
         self.newest_term.send_if_modified(|newest| std::mem::replace(newest, term.max(*newest)) < term);
         term == *self.newest_term.borrow()
             && self.store.is_contradicted_by(term, ids.into_iter().flatten(), entries)
+    }
+
+    /// Once this log follows the leader, each entry that the copy lacks has been dropped, or has made it diverge.
+    fn confirms_copy(&self, leader: &Vote, copied: Option<LogId>) -> bool {
+        let term = |id: LogId| id.leader_id.term;
+        // A log that has begun under a later leader may be a download of the copy itself.
+        let is_kept = self.last_at_start.is_some()
+            || self.first_term.get().is_some_and(|first| Some(*first) <= copied.map(term));
+        is_kept
+            && self.first_unused_term.lock().is_none()
+            && !self.store.is_repairing()
+            && self.store.last().map(term) == Some(leader.leader_id.term)
+            && self.store.dropped() <= copied
     }
 
     async fn note_divergence(&self) {
@@ -260,6 +281,7 @@ impl Incoming {
     }
 
     fn note_leader(&self, leader: &Vote, committed: Option<LogId>) {
+        self.first_term.get_or_init(|| leader.leader_id.term);
         let mut contact = self.leader.lock();
         if !contact.time_to_resume().is_zero() {
             // The probes have failed because this member was cut off.

@@ -7,11 +7,13 @@
 //! ```
 //! The same term would give new entries the ids of lost ones. With the new term, each member that has a lost entry
 //! finds that the leader's log contradicts it: see [`Store::is_contradicted_by`](crate::store::Store).
+//! The members that have kept their logs can also confirm that the copy lacks none of their entries.
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use openraft::raft::VoteRequest;
+use tokio::time::{sleep, timeout};
 
 use crate::applier::Applier;
 use crate::message::ignoring_lease;
@@ -32,6 +34,10 @@ const FIRST_SECOND: u64 = 1_767_225_600;
 const MAX_SECONDS: u64 = 1 << 30;
 /// Timeout for the answer whether a voter is intact. Round trips come on top.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The time in which running members notice a new leader, and catch up with it.
+const COMPARISON_TIME: Duration = Duration::from_secs(4);
+const COMPARISON_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The log of a new leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +62,25 @@ pub(crate) async fn are_enough_intact(network: &PeerNetwork, status: &QuorumStat
     let links = others.map(|(&id, address)| network.link(PeerMember { id, address: address.clone() }));
     let answers = join_all(links.map(|link| link.grants(query.clone(), QUERY_TIMEOUT))).await;
     answers.into_iter().filter(|is_intact| *is_intact == Some(true)).count() * 2 >= status.voters.len()
+}
+
+/// Whether all these members confirm in time that they had no entry after `copied`.
+pub(crate) async fn is_confirmed_by(
+    network: &PeerNetwork,
+    status: &QuorumStatus,
+    members: &[u64],
+    copied: Option<LogId>,
+) -> bool {
+    let vote = Vote::new_committed(status.term, status.node_id);
+    let confirmation = async |id: u64| {
+        let address = status.address(id).filter(|_| id != status.node_id).ok_or(())?;
+        while !network.link(PeerMember { id, address: address.clone() }).confirms_copy(vote, copied).await {
+            sleep(COMPARISON_INTERVAL).await;
+        }
+        Ok::<(), ()>(())
+    };
+    let all = try_join_all(members.iter().map(|id| confirmation(*id)));
+    matches!(timeout(COMPARISON_TIME, all).await, Ok(Ok(_)))
 }
 
 /// Asks whether the receiver has all entries that it has acknowledged, in the form of a pre-vote that Raft cannot

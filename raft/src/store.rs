@@ -62,6 +62,8 @@ struct Shared {
     /// Approximate bytes of the entries behind the newest snapshot.
     bytes_since_snapshot: AtomicU64,
     is_repairing: AtomicBool,
+    /// The greatest entry that a leader has made this process drop.
+    dropped: Mutex<Option<LogId>>,
 }
 
 impl Store {
@@ -76,7 +78,8 @@ impl Store {
         let bytes_since_snapshot = AtomicU64::new(state.weight);
         let writer = WalWriter::start(wal, &settings.executor)?;
         let is_repairing = AtomicBool::new(is_repairing);
-        let shared = Shared { state: Mutex::new(state), writer, bytes_since_snapshot, is_repairing };
+        let (state, dropped) = (Mutex::new(state), Mutex::default());
+        let shared = Shared { state, writer, bytes_since_snapshot, is_repairing, dropped };
         Ok(Store { shared: Arc::new(shared) })
     }
 
@@ -115,6 +118,10 @@ impl Store {
 
     pub fn last(&self) -> Option<LogId> {
         self.shared.state.lock().last()
+    }
+
+    pub(crate) fn dropped(&self) -> Option<LogId> {
+        *self.shared.dropped.lock()
     }
 
     /// The term of the last durable vote.
@@ -268,6 +275,8 @@ impl RaftLogStorage<Types> for Store {
     /// Durable on return. A snapshot that replaces the truncated entries is in a file of its own. After a crash it must
     /// not meet entries that contradict it.
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
+        let dropped = self.last().filter(|last| Some(*last) > last_log_id).max(self.dropped());
+        *self.shared.dropped.lock() = dropped;
         let record = WalRecord::Truncate(last_log_id);
         self.shared.state.lock().apply(record.clone());
         self.write(record).await

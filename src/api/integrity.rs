@@ -1,5 +1,5 @@
 //! The private call for checks of stored data, the acceptance of lost records, conflicts between logs, and the
-//! confirmation of the clock.
+//! confirmation of the clock and of restored settings.
 
 use super::audit::private_change;
 use super::authorizer::Resource;
@@ -14,9 +14,10 @@ use bytes::Bytes;
 use common::audit::AuditOutcome;
 use common::seam;
 use common::types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition, Uuid};
+use host::metadata_wait::catch_up;
 use host::private_call::Payload;
 use metadata::change::Operation;
-use metadata::controller::{FailedLog, LogsFailed, LogsMissing, MissingLog};
+use metadata::controller::{ConfirmSettings, FailedLog, LogsFailed, LogsMissing, MissingLog};
 use metadata::image::PartitionImage;
 use replication::partition::replica::Replica;
 use serde_json::{Value, json};
@@ -111,7 +112,23 @@ async fn serve_as_broker(cx: &Context, request: IntegrityRequest) -> CallResult<
             private_change(cx, CALL, node, json!({ "action": "confirm-clock" })).record(&outcome);
             Ok(IntegrityResponse::ClockConfirmed(is_confirmed))
         }
+        IntegrityRequest::ConfirmSettings => {
+            confirm_settings(cx).await.map(IntegrityResponse::SettingsConfirmed)
+        }
     }
+}
+
+async fn confirm_settings(cx: &Context) -> CallResult<bool> {
+    catch_up(&cx.node.metadata).await?;
+    // Release 0.8.0 knows no such command, and its clusters have no hold.
+    if !cx.image().restored.holds_deletions {
+        return Ok(false);
+    }
+    let details = json!({ "action": "confirm-settings" });
+    let event = private_change(cx, CALL, Resource::Cluster.to_string(), details).begin();
+    let outcome = cx.node.metadata.submit(ConfirmSettings).await;
+    event.finish(&AuditOutcome::of_result(&outcome));
+    Ok(outcome.map(|()| true)?)
 }
 
 fn start_check(cx: &Context, topic: Option<String>) -> CallResult<CheckReport> {

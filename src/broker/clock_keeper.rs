@@ -5,6 +5,7 @@ use super::metadata_runtime::MetadataRuntime;
 use common::seam::{self, Clock, ClockDoubt, ClockGuard};
 use common::types::{Mono, Now};
 use config::METADATA_DIR;
+use metadata::Metadata;
 use peer::QuorumAdmin;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -52,13 +53,19 @@ impl ClockKeeper {
         }
     }
 
+    /// Must also precede the first use of the settings.
+    pub fn follow(&self, metadata: &Metadata) {
+        self.guard.hold_all(metadata.image().restored.holds_deletions);
+    }
+
     /// Finds a trusted time if none was stored, and continues on the metadata thread.
     pub async fn start(mut self, metadata: &MetadataRuntime) {
+        self.follow(&metadata.metadata());
         let quorum = metadata.handles().service.admin.clone();
         if self.guard.clock().reading().trusted.is_none() {
             self.round(&quorum).await;
         }
-        metadata.spawn(self.run(quorum));
+        metadata.spawn(self.run(quorum, metadata.metadata()));
     }
 
     /// Reads the system clock, and tells the guard of a suspend that explains its step.
@@ -68,9 +75,10 @@ impl ClockKeeper {
         self.guard.clock().system_now()
     }
 
-    async fn run(mut self, quorum: QuorumAdmin) {
+    async fn run(mut self, quorum: QuorumAdmin, metadata: Metadata) {
         let clock = self.guard.clock();
         loop {
+            self.follow(&metadata);
             let now = self.read();
             self.guard.observe(now);
             if self.next_round <= clock.mono() || self.is_in_doubt != clock.doubt().is_some() {

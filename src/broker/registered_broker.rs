@@ -70,6 +70,7 @@ impl RegisteredBroker {
         components.record_boot(registration.epoch);
         let id = components.config.node_id;
         found_logs::adopt(&mut reconciler, &metadata.metadata(), id, registration.epoch).await?;
+        clock.follow(&metadata.metadata());
         let (context, tasks) = tasks::spawn(components, metadata, registration, reconciler, queues);
         clock.start(metadata).await;
         let desired = watch::Sender::new(DesiredState::Serving);

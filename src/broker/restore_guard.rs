@@ -13,13 +13,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use storage::dirs::{LIFTED_GUARD, LOCK, RESTORE_GUARD, read_text};
-use storage::disk::{Disk, remove_durably, replace_file};
+use storage::disk::{Disk, is_same_file, remove_durably, replace_file};
 
 const MOVED_COPY: &str = "moved-copy";
 
 pub struct RestoreGuard {
     path: PathBuf,
-    identity: String,
+    identity: u128,
     stored: Option<String>,
     is_lifted: bool,
     /// The leader has contradicted this log, or an operator has given up entries.
@@ -30,7 +30,7 @@ impl RestoreGuard {
     /// `dir` is the locked directory of the metadata log.
     pub fn read(disk: &dyn Disk, dir: &Path) -> io::Result<RestoreGuard> {
         let path = dir.join(RESTORE_GUARD);
-        let identity = format!("{:x}\n", disk.identity(&dir.join(LOCK))?);
+        let identity = disk.identity(&dir.join(LOCK))?;
         let exists = |name| read_text(disk, &dir.join(name)).map(|text| text.is_some());
         let (is_lifted, has_lost_entries) =
             (exists(LIFTED_GUARD)?, exists(DIVERGED)? || exists(LOST_ENTRIES)?);
@@ -48,7 +48,7 @@ impl RestoreGuard {
     }
 
     pub fn is_restored(&self) -> bool {
-        self.stored.as_ref().is_some_and(|stored| *stored != self.identity)
+        self.stored.as_ref().is_some_and(|stored| !is_same_file(stored, self.identity))
     }
 
     /// The condition for the election of a controller, as text for the log.
@@ -79,8 +79,9 @@ impl RestoreGuard {
                 tracing::warn!(%error, "failed to remove {name}; retrying at the next startup");
             }
         }
-        if self.stored.as_ref() != Some(&self.identity)
-            && let Err(error) = replace_file(disk, &self.path, self.identity.as_bytes())
+        let identity = format!("{:x}\n", self.identity);
+        if self.stored.as_ref() != Some(&identity)
+            && let Err(error) = replace_file(disk, &self.path, identity.as_bytes())
         {
             tracing::warn!(%error, "failed to write {}; retrying at the next startup", self.path.display());
         }

@@ -239,6 +239,7 @@ async fn delete_finished_in(
     let deletable = retained.as_ref().map_or(finished, |(first, _)| finished.min(*first));
     let unneeded = deletable.min(fifo::needed_from(services, &replica).await);
     if unneeded > offsets.log_start
+        && !services.broker.clock.holds_all()
         && let Err(code) = replica.delete_before(DeletionReason::QueueConsumed, epoch, unneeded)
     {
         tracing::debug!(partition = %replica.name(), %code, "finished records cannot be deleted yet");

@@ -54,9 +54,6 @@ impl StepHandler for LocalSteps {
                 InstantAction::Cut(number) => to_json(Vec::from_iter(
                     led.map(|(at, epoch)| replicas.get(at)?.cut_for_backup(number, epoch)),
                 )),
-                InstantAction::Confirm(number) => to_json(Vec::from_iter(
-                    led.map(|(at, epoch)| replicas.get(at)?.has_kept_cut(number, epoch)),
-                )),
             })
         })
     }

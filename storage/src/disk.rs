@@ -218,3 +218,32 @@ impl FileSlice {
         Ok(buf)
     }
 }
+
+/// Whether a line with a [`Disk::identity`] in hexadecimal names the file with this one. An update of the operating
+/// system can make creation times known or unknown, so they count only if both are known.
+pub fn is_same_file(stored: &str, identity: u128) -> bool {
+    let Some(Ok(stored)) = stored.strip_suffix('\n').map(|hex| u128::from_str_radix(hex, 16)) else {
+        return false;
+    };
+    let [(inode, created), (own_inode, own_created)] = [stored, identity].map(|it| (it >> 64, it as u64));
+    stored == identity || inode != 0 && inode == own_inode && (created == 0 || own_created == 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_creation_time_counts_only_if_it_is_known_twice() {
+        let file = |inode: u128, created: u128| inode << 64 | created;
+        for (stored, now, expected) in [
+            (file(7, 5), file(7, 5), true),
+            (file(7, 0), file(7, 5), true),
+            (file(7, 5), file(7, 0), true),
+            (file(7, 5), file(7, 6), false),
+            (file(7, 0), file(8, 5), false),
+        ] {
+            assert_eq!(is_same_file(&format!("{stored:x}\n"), now), expected);
+        }
+    }
+}

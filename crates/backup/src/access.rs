@@ -57,6 +57,11 @@ impl SavedAccess {
         }
     }
 
+    /// Whether the cluster limits the access to a topic with or without ACLs.
+    pub fn protects(&self, has_acls: bool) -> bool {
+        self.has_authorizer && (has_acls || !self.allows_without_acl)
+    }
+
     /// A warning for each setting that may permit more here. Format 1 has no `original`.
     pub fn compare(&self, original: Option<&SavedAccess>, has_acls: bool) -> Vec<String> {
         let mut warnings = vec![];

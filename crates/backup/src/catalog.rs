@@ -24,6 +24,22 @@ use tokio::time::{Instant, sleep};
 /// How long a backup waits for that of another broker before it supersedes it.
 const MAX_WAIT: Duration = Duration::from_secs(120);
 
+/// The latest backup that a plain restore takes without a choice. The catalog does not know it.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct LastWholeBackup {
+    number: Option<u64>,
+    /// No later backup up to this one is whole.
+    known_through: u64,
+}
+
+impl LastWholeBackup {
+    pub fn note(&mut self, backup: &ClusterBackup) {
+        if backup.is_whole() && self.number < Some(backup.number) {
+            (self.number, self.known_through) = (Some(backup.number), self.known_through.max(backup.number));
+        }
+    }
+}
+
 impl BackupContext<'_> {
     pub(super) fn catalog(&self) -> Arc<BackupCatalog> {
         self.services.broker.metadata.image().backups.clone()
@@ -34,11 +50,36 @@ impl BackupContext<'_> {
         self.services.broker.metadata.submit(RecordBackupEvent(event)).await.map_err(TierError::Controller)
     }
 
+    /// Reads the backups that this broker has not seen, from the latest one back to one that is whole.
+    pub(super) async fn find_last_whole(&self) -> Result<(), TierError> {
+        let (catalog, last_whole) = (self.catalog(), &self.services.backups.last_whole);
+        let Some((latest, _)) = catalog.stored().next() else { return Ok(()) };
+        for (number, _) in catalog.stored().filter(|(_, record)| record.is_complete) {
+            if number <= last_whole.lock().known_through {
+                break;
+            }
+            match ClusterBackup::load(self.store, number).await {
+                Err(error) if error.is_lost_object() => {}
+                loaded => {
+                    let backup = loaded?;
+                    last_whole.lock().note(&backup);
+                }
+            }
+        }
+        last_whole.lock().known_through = latest;
+        Ok(())
+    }
+
+    /// The last whole backup remains for one more retention period.
     pub(super) fn expiry_times(&self) -> BTreeMap<u64, i64> {
         let retention = self.services.broker.backup_retention();
         let retention = retention.unwrap_or(BackupRetention::uniform(self.store.settings.delete_delay));
         let image = self.services.broker.metadata.image();
-        image.backups.expiry_times(retention, &image.backup_pauses.0)
+        let mut times = image.backups.expiry_times(retention, &image.backup_pauses.0);
+        if let Some(time) = self.services.backups.last_whole.lock().number.and_then(|it| times.get_mut(&it)) {
+            *time = time.saturating_add_unsigned(retention.daily.as_millis().try_into().unwrap_or(u64::MAX));
+        }
+        times
     }
 
     fn expiry_time(&self) -> Wall {
@@ -206,6 +247,7 @@ async fn expire(cx: BackupContext<'_>) -> Result<(), TierError> {
     if expired(cx).is_empty() {
         return Ok(());
     }
+    cx.find_last_whole().await?;
     // A held backup stays listed, so that its restore can be repeated.
     let held = cx.store.held_backups(cx.expiry_time()).await?;
     // The retention may have been raised, or a later backup deleted.

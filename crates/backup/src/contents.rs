@@ -20,6 +20,7 @@ use metadata::change::{AclBinding, ClientQuota, DRAVE_VERSION, ScramUser};
 use metadata::image::{ConfigResource, ResourceKind, TopicImage};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 use storage::kafka_uuid;
 use tiered::{
     KeptManifest, LogCut, ManifestRef, PartitionHead, RemoteStore, RestoreExtent, RestorePoint, StoredFields,
@@ -28,6 +29,9 @@ use tiered::{
 use transport::wire::backup::{BackupDetails, BackupSummary};
 
 pub(super) const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const INTERVAL: &str = "drave.backup.interval.ms";
+/// The stored [`BackupInstant::split_risk`] of a backup whose other topics have their instant.
+pub(super) const MIRRORED: &str = "it has mirrored topics, whose source's commits cannot be held back";
 /// The warning for format 1.
 pub(super) const UNKNOWN_START: &str = "backed-up records may have been deleted since; a backup from below \
                                         drave.version 7 does not know where its partitions began";
@@ -70,7 +74,7 @@ pub(super) struct BackupExtension {
     /// The ACLs that needed activation, and had it.
     pub activated_acls: Vec<AclBinding>,
     /// The effective values of the broker settings that topics and groups inherit, [`BACKUP_ALL_TOPICS`], and since
-    /// 0.9.0 the level of `drave.version`.
+    /// 0.9.0 the level of `drave.version` and the interval of backups.
     pub defaults: Overrides,
     pub access: SavedAccess,
     pub record: BackupRecord,
@@ -121,6 +125,7 @@ impl BackupExtension {
         let mut defaults = saved_defaults(&config.layers_with(&all, &own));
         defaults.extend(all_topics.then(|| (BACKUP_ALL_TOPICS.to_owned(), "true".to_owned())));
         defaults.insert(DRAVE_VERSION.to_owned(), image.drave_version().to_string());
+        defaults.insert(INTERVAL.to_owned(), config.remote_storage.backup_interval.as_millis().to_string());
         BackupExtension {
             activated_acls: image.acls.activated().collect(),
             defaults,
@@ -218,9 +223,19 @@ impl ClusterBackup {
         Some(format!("backup {} may split transactions, because {why}", self.number))
     }
 
-    /// Whether it has the proven instant of a cluster with transactions.
-    pub(crate) fn has_cuts(&self) -> bool {
-        self.instant.as_ref().is_some_and(|it| it.split_risk.is_none() && !it.cuts.is_empty())
+    /// Whether it is known to split no transaction, apart from those in mirrored topics.
+    pub(crate) fn has_instant(&self) -> bool {
+        self.instant.as_ref().is_some_and(|it| it.split_risk.as_ref().is_none_or(|risk| risk == MIRRORED))
+    }
+
+    /// Whether a plain restore can take it without a look at its records.
+    pub(crate) fn is_whole(&self) -> bool {
+        self.gaps.is_empty() && self.has_instant()
+    }
+
+    /// The interval of backups in its cluster. `None` before 0.9.0.
+    pub(crate) fn interval(&self) -> Option<Duration> {
+        self.extension.as_ref()?.defaults.get(INTERVAL)?.parse().ok().map(Duration::from_millis)
     }
 
     pub fn manifests(&self) -> impl Iterator<Item = (TopicPartition, SavedManifest)> {
@@ -336,6 +351,7 @@ impl ClusterBackup {
         let details = BackupDetails {
             number: self.number,
             is_pinned: record.is_pinned,
+            has_instant: self.instant.as_ref().map(|_| self.has_instant()),
             bytes: extension.map(|_| self.manifests().map(|(_, saved)| saved.manifest.bytes).sum()),
             backup_only_bytes: extension.map(|extension| extension.backup_only_bytes),
             verified_at: record.verified_at,

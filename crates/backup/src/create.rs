@@ -97,6 +97,10 @@ pub(super) async fn create(
             if gaps.is_empty() {
                 health.set_complete(backup);
             }
+            let count = health.without_instant.take().map_or(1, |(count, _)| count + 1);
+            let risk = backup.instant.as_ref().and_then(|instant| instant.split_risk.clone());
+            health.without_instant = risk.filter(|_| !backup.has_instant()).map(|risk| (count, risk));
+            backups.last_whole.lock().note(backup);
             gaps.problem()
         }
         Err(error) => Some(format!("the last backup has failed: {error}")),

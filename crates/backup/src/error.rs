@@ -33,6 +33,11 @@ pub(crate) enum BackupError {
     Forbidden { action: &'static str, operation: Operation, topic: String },
     #[error("under the name {new_name}, the records would escape the ACL {acl}: add it for that name first")]
     EscapesDenial { new_name: String, acl: String },
+    #[error(
+        "ACLs protected these records, but this cluster has no authorizer, and other machines can reach it: start its \
+         nodes with authorizer.class.name and super.users, or with listeners on localhost"
+    )]
+    OpenCluster,
 
     // Taking a backup.
     #[error("another backup, or the deletion of one, has interrupted it: run `drave backup create`")]
@@ -68,6 +73,16 @@ pub(crate) enum BackupError {
     SeveralClustersAtUrl(usize),
     #[error("use only one of --backup, --at and --live")]
     SeveralChoices,
+    #[error(
+        "no backup is known to have whole transactions, so choose: --backup {0} restores the latest one, and --live adds \
+         its later uploads. Either may have only a part of some transactions"
+    )]
+    NoInstant(u64),
+    #[error(
+        "the last backup with whole transactions is {age} older than the latest one, so choose: --backup {whole} \
+         restores it, whereas --backup {latest} and --live may have only a part of some transactions"
+    )]
+    OldInstant { whole: u64, latest: u64, age: String },
 
     // Deleting and erasing.
     #[error("the store has no cluster {0:.64}: see `drave backup list`")]

@@ -217,8 +217,11 @@ impl Job {
     async fn list_cluster(&self, cx: BackupContext<'_>, id: Uuid, count: usize) -> BackupResult<()> {
         let (store, name) = (cx.store.of_cluster(id), kafka_uuid::encode(id));
         let (numbers, erasures) = (store.backup_numbers().await?, store.erasures().await?);
-        let (image, expiry_times) = (cx.services.broker.metadata.image(), cx.expiry_times());
         let (is_own, count) = (cx.own_id() == Some(id), count.min(numbers.len()));
+        if is_own && count > 1 {
+            cx.find_last_whole().await?;
+        }
+        let (image, expiry_times) = (cx.services.broker.metadata.image(), cx.expiry_times());
         let mut split_risks = BTreeMap::<String, Vec<String>>::new();
         for (nth, number) in numbers.into_iter().rev().take(count).enumerate() {
             self.set_progress(format!("reading backup {} of {count} of {name}", nth + 1));
@@ -264,8 +267,15 @@ impl Job {
         let backup = create::create(cx, BackupCause::Manual, &|progress| self.set_progress(progress)).await?;
         let mut report = self.report.lock();
         report.backups.push(backup.summary(id, &cx.services.broker.metadata.image()));
-        report.warnings.extend(backup.exclusions().into_iter().chain(backup.split_warning()));
-        report.failures = backup.gaps;
+        report.warnings.extend(backup.exclusions());
+        if backup.has_instant() || !backup.gaps.is_empty() {
+            report.warnings.extend(backup.split_warning());
+            report.failures = backup.gaps;
+        } else {
+            report
+                .failures
+                .extend(backup.split_warning().map(|split| format!("{split}: repeat the command")));
+        }
         Ok(())
     }
 }

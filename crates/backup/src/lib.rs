@@ -77,6 +77,7 @@ pub struct Backups {
     pub cleanup_failure: TierFailure,
     deleted_topics: PrunedTopics,
     intact: Mutex<IntactManifests>,
+    last_whole: Mutex<catalog::LastWholeBackup>,
     /// Keeps a backup from being adopted while it is being removed.
     cataloguing: tokio::sync::Mutex<()>,
     creating: tokio::sync::Mutex<()>,
@@ -91,6 +92,8 @@ pub struct BackupHealth {
     backup_only_bytes: Option<u64>,
     /// The reason why the last backup has failed or is incomplete.
     pub failure: Option<String>,
+    /// How many of the last backups lack their instant, and why the latest one does.
+    pub without_instant: Option<(u32, String)>,
     pub running_since: Option<Instant>,
 }
 
@@ -198,6 +201,7 @@ pub fn prune_deleted_topics<'a>(
 async fn back_up_periodically(cx: BackupContext<'_>) {
     let (BackupServices { broker, backups, .. }, settings) = (cx.services, &cx.store.settings);
     let (mut due, mut backoff) = (None, Duration::ZERO);
+    let manual_one_lacks_instant = || backups.health.lock().without_instant.is_some();
     loop {
         sleep_until(broker.clock.next_tick(CHECK_INTERVAL)).await;
         if backup_broker(&broker.metadata.image()) != Some(broker.id) {
@@ -206,11 +210,11 @@ async fn back_up_periodically(cx: BackupContext<'_>) {
             continue;
         } else if due.is_none() {
             due = Some(broker.clock.mono().plus(continue_schedule(cx).await));
-        } else if due <= Some(broker.clock.mono()) {
+        } else if due <= Some(broker.clock.mono()) || backoff.is_zero() && manual_one_lacks_instant() {
             let begun = broker.clock.mono();
             let is_complete = create::create(cx, BackupCause::Periodic, &|_| {})
                 .await
-                .is_ok_and(|backup| backup.gaps.is_empty());
+                .is_ok_and(|backup| backup.is_whole());
             // Each attempt costs requests for all other partitions too.
             backoff = if is_complete {
                 Duration::ZERO
@@ -229,6 +233,9 @@ async fn continue_schedule(cx: BackupContext<'_>) -> Duration {
     let latest = ClusterBackup::latest(cx.store).await.ok().flatten();
     let Some(backup) = latest.filter(|backup| backup.gaps.is_empty()) else { return Duration::ZERO };
     cx.services.backups.health.lock().set_complete(&backup);
+    if backup.instant.is_some() && !backup.has_instant() {
+        return Duration::ZERO;
+    }
     let time = Wall::from_unix_ms(backup.time);
     cx.store.settings.backup_interval.saturating_sub(Clock::wall().since(time))
 }

@@ -59,6 +59,14 @@ impl ClusterClient {
         }
     }
 
+    /// Returns `false` if no deletions were held back.
+    pub async fn confirm_settings(&mut self, node: i32) -> Result<bool, ClientError> {
+        match self.integrity(node, &IntegrityRequest::ConfirmSettings).await? {
+            IntegrityResponse::SettingsConfirmed(was_held) => Ok(was_held),
+            _ => Err(malformed(node)),
+        }
+    }
+
     /// Returns the new leader, or `None` if the replica on `node` is in no conflict with its leader.
     pub async fn resolve_conflict(
         &mut self,

@@ -127,7 +127,7 @@ pub enum BackupStep {
     },
 }
 
-/// A step with which a backup chooses or proves its instant, for the partitions that a broker leads in these epochs.
+/// A step with which a backup chooses its instant, for the partitions that a broker leads in these epochs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct InstantStep {
     pub action: InstantAction,
@@ -141,10 +141,8 @@ pub enum InstantAction {
     Hold(u64),
     /// Returns whether the hold was unbroken.
     Release(u64),
-    /// With the number of the backup. Returns a `LogCut`.
+    /// With the number of the backup. Returns a `LeaderCut`.
     Cut(u64),
-    /// Returns whether the uploads still have the records of the cut.
-    Confirm(u64),
 }
 
 /// The requests of both private calls.

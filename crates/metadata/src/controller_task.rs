@@ -17,9 +17,9 @@ use super::machine::{APPLIED, PublishedImages};
 use bytes::Bytes;
 use common::metrics::{METADATA_COMMITS, UNCLEAN_ELECTIONS};
 use common::seam::{self, catch_panic};
-use common::types::ErrorCode;
+use common::types::{BrokerId, ErrorCode};
 use raft::{LeaderLog, ProposeError, Quorum, QuorumStatus};
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -145,9 +145,32 @@ impl ControllerTask {
                 let waiting = std::mem::take(&mut self.waiting);
                 self.waiting = self.decide(term, waiting).await;
             }
+            LeaderLog::Outdated if self.is_log_confirmed_by_brokers().await => {
+                self.quorum.confirm_log();
+                tracing::info!(
+                    "the metadata log is a copy, and the brokers have confirmed that it lacks nothing"
+                );
+            }
             LeaderLog::Outdated => _ = self.distrust_metadata(term).await,
             LeaderLog::NeedsNewTerm => {}
         }
+    }
+
+    /// Asks every broker in an ISR or ELR. A broker with later entries that is in none reports them itself.
+    async fn is_log_confirmed_by_brokers(&self) -> bool {
+        let (image, status) = (self.images.images.load_full(), self.status.borrow().clone());
+        let topics = image.topics.iter().chain(image.topics.restorable().map(|deleted| &deleted.topic));
+        let partitions = topics.flat_map(|topic| topic.partitions());
+        let brokers = BTreeSet::from_iter(partitions.flat_map(|it| it.isr.iter().chain(&it.elr)).copied());
+        let member_of = |broker: &BrokerId| {
+            let (start, mut members) = (format!("{broker}@"), status.voters.iter().chain(&status.learners));
+            members.find(|(_, address)| address.starts_with(&start)).map(|(member, _)| *member)
+        };
+        let Some(members) = brokers.iter().map(member_of).collect::<Option<Vec<_>>>() else { return false };
+        // The distrust after an earlier restore may have been interrupted.
+        !members.is_empty()
+            && image.brokers.awaited().next().is_none()
+            && self.quorum.is_log_confirmed_by(&members).await
     }
 
     /// No other command is decided before this has succeeded.

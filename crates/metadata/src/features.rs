@@ -100,6 +100,11 @@ pub fn records_queues(image: &MetadataImage) -> bool {
     image.drave_version() >= NEWEST_LEVEL
 }
 
+/// Whether every node knows [`crate::change::RestoredMetadata`].
+pub fn notes_restores(image: &MetadataImage) -> bool {
+    image.drave_version() >= NEWEST_LEVEL
+}
+
 /// The behaviour of share groups without settings at a level of `drave.version`, which may be that of a backup.
 pub fn share_defaults(drave_version: i16) -> ShareDefaults {
     if drave_version >= 11 { ShareDefaults::Safe } else { ShareDefaults::Kafka }

@@ -140,6 +140,7 @@ commands! {
     50, 1, ReportCrashedLogs;
     51, 1, CreateQueueParts;
     52, 1, EditQueueRecord;
+    53, 1, ConfirmSettings;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -336,6 +336,15 @@ fn an_activated_acl_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &pinned[..]), Ok(activated_acl()));
 }
 
+fn noted_restore() -> Change {
+    Change::RestoreNoted(RestoredMetadata { holds_deletions: true, with_logs_in_use: vec![BrokerId(2)] })
+}
+
+#[test]
+fn a_noted_restore_keeps_its_bytes() {
+    assert_eq!(Change::decode(&mut &[0, 41, 1, 0, 0, 0, 3, 1, 1, 4][..]), Ok(noted_restore()));
+}
+
 fn balancer() -> Change {
     let (id, [one, two]) = (Uuid::from_bytes([8; 16]), [1, 2].map(BrokerId));
     let (copies, reason) =
@@ -450,7 +459,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .chain(&mirrors())
         .chain(&mirror_memory::changes())
         .chain([&activated_acl(), &cordon::change(), &tiering::store_lease(), &tiering::backups()])
-        .chain([&failed_links::change()])
+        .chain([&failed_links::change(), &noted_restore()])
         .chain(&tiering::loads_and_pauses())
     {
         let (kind, version) = kind(change);
@@ -463,12 +472,17 @@ fn the_newest_version_of_every_change_is_pinned() {
 /// A node of 0.8.0 stops at any other kind or version. An addition to the table needs a level of `drave.version` above
 /// 10, and is written only where that is finalised.
 #[test]
-fn every_change_is_known_to_the_previous_release() {
+fn every_change_is_known_to_the_previous_release_or_needs_level_11() {
     let newest_version = |kind| match kind {
         3 => 2,
         7 => 4,
         _ => 1,
     };
     let known = Vec::from_iter((1..=40).map(|kind| (kind, newest_version(kind))));
-    assert_eq!(Change::KINDS, known, "a newer encoding needs a level of drave.version of its own");
+    let of_level_11 = vec![kind(&noted_restore())];
+    assert_eq!(
+        Change::KINDS,
+        [known, of_level_11].concat(),
+        "a newer encoding needs a level of drave.version of its own"
+    );
 }

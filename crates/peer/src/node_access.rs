@@ -278,15 +278,18 @@ impl NodeAccess {
     /// Logs the refusal by the controller `by`, unless another one is active: that one alone has the current ACLs.
     pub(super) fn log_own_refusal(&self, by: BrokerId, refusal: &NodeRefusal) {
         let active = |it: &Authorizer| MemberAddress::node_of(it.status.borrow().leader_address()?);
-        if self.0.authorizer.get().and_then(active).is_some_and(|active| active != by) {
+        let active = self.0.authorizer.get().and_then(active);
+        if active.is_some_and(|active| active != by) || !self.0.own_refusal_warning.lock().admit(self.now()) {
             return;
         }
-        if self.0.own_refusal_warning.lock().admit(self.now()) {
-            tracing::warn!(
-                "a controller refuses this node: {refusal}; grant the permission with `drave acl add`, or stop the \
-                 node"
-            );
-        }
+        // Without a quorum no ACL can be added.
+        let remedy = match active {
+            Some(_) => "grant the permission with `drave acl add`, or stop the node",
+            None => {
+                "if the cluster has no quorum yet, add that user to super.users on all controllers; otherwise grant the permission with `drave acl add`"
+            }
+        };
+        tracing::warn!("a controller refuses this node: {refusal}; {remedy}");
     }
 }
 

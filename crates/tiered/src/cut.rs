@@ -4,7 +4,7 @@ use crate::error::TierError;
 use crate::head::{PartitionHead, RemoteSegment};
 use crate::object::Footer;
 use crate::remote_log::RemoteLog;
-use common::types::Offset;
+use common::types::{LeaderEpoch, Offset};
 use futures_util::TryStreamExt;
 use serde::{Deserialize, Serialize};
 use storage::producers::Producers;
@@ -17,6 +17,17 @@ pub struct LogCut {
     pub end: Offset,
     /// With these, a restore need not read the last segment twice.
     pub open: Vec<UnfinishedTransaction>,
+}
+
+/// A leader's answer with its cut, in JSON.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LeaderCut {
+    #[serde(flatten)]
+    pub cut: LogCut,
+    /// Of the last record before the cut. Logs that agree in it agree in all earlier records (KIP-279). `None` for an
+    /// empty log, and from release 0.8.0.
+    #[serde(default)]
+    pub last_epoch: Option<LeaderEpoch>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

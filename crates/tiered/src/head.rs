@@ -50,6 +50,10 @@ pub struct PartitionHead {
     /// `None` for a tiered log, and if an earlier release has written the head.
     #[serde(skip)]
     pub(crate) copy: Option<DiskCopy>,
+    /// For the copy of a compacted log: no record from here on had made the cleaner remove another at any upload. It
+    /// follows `copy`. Release 0.8.0 omits it.
+    #[serde(skip)]
+    pub(crate) cleaner_end: Option<Offset>,
 }
 
 /// Follows the other fields in format 2. Only takeovers and backups from `drave.version` 7 fill it.
@@ -66,11 +70,10 @@ pub(crate) struct HeadExtension {
 impl VersionedObject for PartitionHead {
     fn to_stored(&self) -> Bytes {
         let last = (self.has_recent_round, &self.copy);
-        match (self.extension == HeadExtension::default(), last == (false, &None)) {
-            (true, true) => StoredFields::encode(1, self),
-            (true, false) => StoredFields::encode(1, &(self, last)),
-            (false, true) => StoredFields::encode(2, &(self, &self.extension)),
-            (false, false) => StoredFields::encode(2, &(self, &self.extension, last)),
+        match self.cleaner_end {
+            Some(end) => self.stored_with((last, end)),
+            None if last == (false, &None) => self.stored_with(()),
+            None => self.stored_with(last),
         }
     }
 
@@ -82,7 +85,7 @@ impl VersionedObject for PartitionHead {
             _ => return None,
         };
         let (has_recent_round, copy) = fields.take().unwrap_or_default();
-        Some(PartitionHead { extension, has_recent_round, copy, ..base })
+        Some(PartitionHead { extension, has_recent_round, copy, cleaner_end: fields.take(), ..base })
     }
 }
 
@@ -116,6 +119,14 @@ impl RemoteSegment {
 }
 
 impl PartitionHead {
+    fn stored_with(&self, last: impl Serialize) -> Bytes {
+        if self.extension == HeadExtension::default() {
+            StoredFields::encode(1, &(self, last))
+        } else {
+            StoredFields::encode(2, &(self, &self.extension, last))
+        }
+    }
+
     pub fn encode(&self) -> Bytes {
         self.to_stored()
     }
@@ -148,6 +159,17 @@ impl PartitionHead {
     /// How far the cleaner had come in the log that this head copies. `None` if that is unknown.
     pub fn cleaner_progress(&self) -> Option<CleanerProgress> {
         self.copy.as_ref()?.cleaner
+    }
+
+    /// No record from this offset on has replaced one that the segments would have otherwise.
+    pub fn replacing_end(&self) -> Offset {
+        let of_copy = self.cleaner_end.or(self.cleaner_progress().map(|cleaner| cleaner.seen_end));
+        self.compacted_end.max(of_copy.unwrap_or(0))
+    }
+
+    /// The leader epoch in which the record at this offset was written.
+    pub fn epoch_at(&self, offset: Offset) -> Option<LeaderEpoch> {
+        self.epochs().epoch_at(offset)
     }
 
     /// Whether it copies a compacted log, and may lack records that have replaced earlier ones.
@@ -271,7 +293,7 @@ impl PartitionHead {
     pub(crate) fn clear(&mut self, start: Offset) {
         self.extension.pins.diverge_from(0);
         (self.segments, self.epochs) = Default::default();
-        (self.log_start, self.compacted_end) = (start, 0);
+        (self.log_start, self.compacted_end, self.cleaner_end) = (start, 0, None);
         self.copy = self.copy.as_ref().map(|_| DiskCopy::default());
     }
 

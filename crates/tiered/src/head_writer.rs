@@ -180,7 +180,13 @@ impl HeadWriter {
     pub fn describe_uploads(&mut self, added: &[RemoteSegment], version: UploadedVersion, local: &LogView) {
         let start = self.head.log_start.max(local.log_start_offset);
         if self.head.is_disk_copy() {
-            let copy = Arc::make_mut(&mut self.head).copy.get_or_insert_default();
+            let head = Arc::make_mut(&mut self.head);
+            if let Some(cleaner) = version.cleaner {
+                let begins_copy = added.first().is_some_and(|first| first.id.start <= start);
+                let earlier = if begins_copy { 0 } else { head.replacing_end() };
+                head.cleaner_end = Some(earlier.max(cleaner.seen_end));
+            }
+            let copy = head.copy.get_or_insert_default();
             added.iter().for_each(|segment| copy.add(segment, version, segment.id.start <= start));
         }
     }

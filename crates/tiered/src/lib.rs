@@ -83,7 +83,7 @@ pub use cache::Downloads;
 pub use check::ObjectCheck;
 pub use compact::{CompactionPolicy, RemoteCompaction};
 pub use comparison::{IntactManifests, ObjectFault, StoreComparison};
-pub use cut::{LogCut, UnfinishedTransaction};
+pub use cut::{LeaderCut, LogCut, UnfinishedTransaction};
 pub use deletion::{ObjectDeletion, UnusedObjects};
 pub use disk_copy::{CleanerProgress, UploadedVersion};
 pub use encoding::{StoredFields, VersionedObject};

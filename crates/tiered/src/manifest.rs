@@ -8,7 +8,7 @@ use crate::object::{ObjectId, Section};
 use crate::remainder::skip_erased;
 use crate::store::{RemoteStore, random};
 use common::seam::bucket::PutCondition;
-use common::types::{Offset, TopicPartition};
+use common::types::{LeaderEpoch, Offset, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "manifest-";
@@ -36,6 +36,9 @@ pub struct PinnedLog {
     pub backup_only_bytes: u64,
     /// Retention has last raised the log start offset, which does not wait for groups anyway.
     pub starts_by_retention: bool,
+    /// See [`PartitionHead::replacing_end`]. `None` from release 0.8.0.
+    #[serde(default)]
+    pub replacing_end: Option<Offset>,
 }
 
 /// The part of a manifest that a backup needs.
@@ -45,6 +48,13 @@ pub struct KeptManifest {
     pub manifest: ManifestRef,
     /// The records below this offset are erased.
     pub from: Offset,
+}
+
+impl ManifestRef {
+    /// The epoch of the leader that has written the manifest.
+    pub fn leader_epoch(&self) -> LeaderEpoch {
+        self.id.0.epoch
+    }
 }
 
 impl ManifestId {

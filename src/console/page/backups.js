@@ -26,7 +26,10 @@ function keyFigures(latest) {
 }
 
 /** A backup is complete even if it has none of the records of the topics that it does not cover. */
-function stateBadge(isComplete, { uncovered_topics }) {
+function stateBadge(isComplete, { uncovered_topics, one_instant }) {
+  if (isComplete && one_instant === false) {
+    return badge("may split transactions", "warning");
+  }
   const whole = uncovered_topics ? ["lacks records", "warning"] : ["complete", "good"];
   return badge(...(isComplete ? whole : ["incomplete", "bad"]));
 }
@@ -59,7 +62,7 @@ export async function backups(view) {
     buttons: verifyButton,
     cells: CELLS,
     titles: { store_id: "Cluster", complete: "State" },
-    without: ["this_cluster"],
+    without: ["this_cluster", "one_instant"],
     headings: () => [],
     updated: ({ facts, heading }) =>
       replace(summary, keyFigures(facts.latest), ...heading.map((line) => notice(...withCode(line)))),

@@ -53,6 +53,15 @@ pub(super) fn awaited_brokers(image: &MetadataImage) -> Vec<Problem> {
     )]
 }
 
+pub(super) fn unconfirmed_settings(image: &MetadataImage) -> Vec<Problem> {
+    let problem = Problem::new(
+        "the controllers were restored or copied, and their settings may be outdated",
+        "retention, compaction, TTLs and queues delete nothing, so the disks fill up",
+        "repeat the changes of retention and cleanup settings since the backup, and run `drave node confirm-settings`",
+    );
+    Vec::from_iter(image.restored.holds_deletions.then(|| problem.warning()))
+}
+
 /// Topics with partitions whose replicas have no logs, although outdated metadata places them there.
 pub(super) fn missing_logs(image: &MetadataImage) -> Vec<Problem> {
     let problems = image.topics.iter().filter_map(|topic| {

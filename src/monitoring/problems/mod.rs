@@ -33,6 +33,7 @@ const IMAGE_CHECKS: &[Check<MetadataImage>] = &[
     ("restore", cluster::waiting_restores),
     ("restore", cluster::awaited_brokers),
     ("restore", cluster::missing_logs),
+    ("restore", cluster::unconfirmed_settings),
 ];
 
 const NODE_CHECKS: &[Check<ControllerContext>] = &[

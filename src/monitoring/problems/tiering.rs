@@ -38,6 +38,8 @@ pub(super) fn store(node: &BrokerContext) -> Vec<Problem> {
 }
 
 pub(super) fn backups(node: &BrokerContext) -> Vec<Problem> {
+    /// Fewer are repeated without a notice.
+    const MAX_WITHOUT_INSTANT: u32 = 3;
     const LOSS: &str = "a restore would lose more than the changes of one drave.backup.interval.ms";
     let (health, settings) =
         (node.services.backups.health.lock().clone(), &node.services.broker.config.remote_storage);
@@ -48,12 +50,17 @@ pub(super) fn backups(node: &BrokerContext) -> Vec<Problem> {
             "run `drave backup create` for the details, and again after fixing the cause",
         )
     });
+    let split =
+        health.without_instant.filter(|(count, _)| *count >= MAX_WITHOUT_INSTANT).map(|(count, why)| {
+            let summary = format!("the last {count} backups may split transactions, because {why}");
+            Problem::new(summary, LOSS, "resolve the other problems, and then run `drave backup create`")
+        });
     let running = health.running_since.map(|since| since.elapsed());
     let slow = running.filter(|time| *time > settings.backup_interval.max(MIN_SLOW_BACKUP)).map(|time| {
         let summary = format!("the current backup has been running for {} s", time.as_secs());
         Problem::new(summary, LOSS, "see the upload lag in `drave disk`; raise drave.remote.storage.buffer.bytes for more parallel uploads").warning()
     });
-    failed.or(slow).into_iter().collect()
+    failed.or(split).or(slow).into_iter().collect()
 }
 
 /// Only warnings: a cluster that was stopped for a while, or has just been upgraded, is healthy.

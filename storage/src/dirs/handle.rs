@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::{DirKind, DirsError, LOCK, PartitionName, kafka, same_cluster};
 use crate::checkpoint::{CheckpointError, CleanShutdown, MetaProperties, OffsetFile, Offsets};
-use crate::disk::{Disk, DiskErrorKind, Open, Space, classify_error, replace_file};
+use crate::disk::{Disk, DiskErrorKind, Open, Space, classify_error, is_same_file, replace_file};
 use crate::segment::directory::if_exists;
 
 /// Called once when a directory fails, on the thread that noticed it. Must not block or use the directory.
@@ -206,8 +206,7 @@ impl DirHandle {
         let Some(text) = self.run(|disk| read_text(disk, &self.path.join(BOOT_FILE)))? else {
             return Ok(None);
         };
-        let own =
-            text.strip_suffix(&self.identity_suffix()?).and_then(|text| text.strip_prefix(MOUNT_PREFIX));
+        let own = self.without_own_identity(&text)?.and_then(|text| text.strip_prefix(MOUNT_PREFIX));
         let fields = own.and_then(|text| text.rsplit_once(' '));
         Ok(fields.and_then(|(mount, epoch)| Some((mount.to_owned(), epoch.parse().ok()?))))
     }
@@ -226,8 +225,7 @@ impl DirHandle {
     /// Whether the directory was copied since its last use, as in a restore from a backup.
     pub fn is_copy(&self) -> io::Result<bool> {
         let text = self.run(|disk| read_text(disk, &self.path.join(BOOT_FILE)))?;
-        let identity = self.identity_suffix()?;
-        Ok(text.is_some_and(|text| !text.ends_with(&identity)))
+        text.map_or(Ok(false), |text| Ok(self.without_own_identity(&text)?.is_none()))
     }
 
     /// Records that the broker uses the directory on this mount, with this epoch. This discards the evidence of earlier
@@ -260,6 +258,12 @@ impl DirHandle {
     /// The end of the boot file, which identifies this directory and no copy.
     fn identity_suffix(&self) -> io::Result<String> {
         self.run(|disk| Ok(format!(" {:x}\n", disk.identity(&self.path.join(LOCK))?)))
+    }
+
+    /// The rest of a boot file, unless it was written in another directory.
+    fn without_own_identity<'a>(&self, text: &'a str) -> io::Result<Option<&'a str>> {
+        let identity = self.run(|disk| disk.identity(&self.path.join(LOCK)))?;
+        Ok(text.rsplit_once(' ').filter(|(_, stored)| is_same_file(stored, identity)).map(|(rest, _)| rest))
     }
 
     pub(super) fn cluster_id(&self) -> Option<String> {

@@ -101,6 +101,7 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave schema delete s --yes", 0),
     ("drave node undrain 1", 0),
     ("drave node confirm-clock", 0),
+    ("drave node confirm-settings --yes", 0),
     ("drave client list", 0),
     ("drave node list", 0),
     ("drave node drain 44 --yes", 3),

@@ -2,6 +2,7 @@
 
 mod clones;
 mod controllers;
+mod copies;
 mod gone;
 mod identity;
 mod layouts;

@@ -1,8 +1,13 @@
 //! The choice of a backup when the user names none.
 
-use crate::fixtures::object_store::{MANUAL_BACKUPS, settings};
+use crate::fixtures::admin::place;
+use crate::fixtures::object_store::{MANUAL_BACKUPS, back_up, settings};
+use crate::fixtures::settings::ACLS;
+use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
+use crate::support::cluster::Cluster;
+use crate::support::wire::Wire;
 
 #[test]
 fn a_backup_with_only_users_is_chosen_unless_another_has_topics() {
@@ -40,4 +45,70 @@ fn the_cluster_is_chosen_before_its_backup_and_a_confirmed_plan_is_executed() {
     User::of(&rehearsal.address()).drave("backup restore --yes").ok();
     shell(&user, "drave topic delete orders --yes; drave backup create");
     user.refused("backup restore --topic orders --yes", "2 clusters have backups");
+}
+
+#[test]
+fn protected_records_are_not_restored_into_an_open_cluster() {
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let start =
+        |own: &[(&str, &str)]| Broker::start(&[&settings(&url, "")[..], &[MANUAL_BACKUPS], own].concat());
+    let original = start(&ACLS);
+    shell(&User::of(&original.address()), "echo secret | drave produce salaries; drave backup create");
+
+    let mut restored = start(&[]);
+    let (local, user) = (restored.value("listeners").unwrap().to_owned(), User::of(&restored.address()));
+    let mut restart_with = |listeners: &str| {
+        assert!(restored.terminate().success());
+        restored.set("listeners", listeners);
+        restored.restart();
+    };
+    restart_with(&local.replacen("127.0.0.1", "0.0.0.0", 1));
+    user.refused("backup restore --yes", "authorizer.class.name");
+    assert_eq!(user.drave("topic list").ok(), "");
+    restart_with(&local);
+    user.drave("backup restore --yes").ok();
+}
+
+/// A whole backup with one transaction, and then one with a second transaction and an offline topic. Returns the
+/// number of the first one, and a new node.
+fn after_a_backup_without_its_instant(url: &str, interval: &str) -> (String, Broker) {
+    let own = [&settings(url, "")[..], &[("drave.backup.interval.ms", interval)]].concat();
+    let mut cluster = Cluster::steady(2, &own);
+    let (address, user) = (cluster.node(1).address(), User::of(&cluster.node(1).address()));
+    for (topic, node) in [("orders", 1), ("offline", 2)] {
+        place(&address, topic, &[node], &[]);
+    }
+    let mut wire = Wire::connect(&address);
+    let mut producer = Producer::start(&mut wire, "shop");
+    assert_eq!([producer.produce(12, "orders", 0), producer.end(5, true)], [0; 2]);
+    let whole = back_up(&user);
+    assert_eq!([producer.produce(12, "orders", 0), producer.end(5, true)], [0; 2]);
+    assert!(cluster.node(2).terminate().success());
+    user.refused("backup create", "may split transactions");
+    assert!(user.drave("backup list -o json").ok().contains(r#""one_instant":false"#));
+    (whole, Broker::start(&own))
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_plain_restore_returns_to_the_last_instant() {
+    let store = tempfile::tempdir().unwrap();
+    let (_, node) =
+        after_a_backup_without_its_instant(&format!("file://{}", store.path().display()), "3600000");
+    let user = User::of(&node.address());
+    let restore = user.drave("backup restore --yes");
+    assert!(restore.status.success() && restore.err.contains("s older"), "{restore}");
+    assert_eq!(user.values("orders"), "value");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_user_chooses_if_the_last_instant_is_old() {
+    let store = tempfile::tempdir().unwrap();
+    let (whole, node) =
+        after_a_backup_without_its_instant(&format!("file://{}", store.path().display()), "0");
+    let user = User::of(&node.address());
+    user.refused("backup restore --yes", &format!("so choose: --backup {whole} restores it"));
+    user.drave(&format!("backup restore --yes --backup {whole}")).ok();
 }

@@ -60,7 +60,7 @@ fn destroy_and_restore(url: &str, options: &str) {
         &user,
         "for t in orders cache; do echo 4 | drave produce $t; done; drave topic set later drave.schedule.paused=false",
     );
-    assert!(user.drave("backup list").ok().lines().all(|backup| backup.ends_with("\t8\t4\ttrue")));
+    assert!(user.drave("backup list").ok().lines().all(|backup| backup.ends_with("\t8\t4\ttrue\ttrue")));
     assert_eq!(
         shell(&user, "drave group redrive senders >&2; drave consume mail --share senders --count 1"),
         "expired\n"

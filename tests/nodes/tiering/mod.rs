@@ -3,6 +3,7 @@
 mod backup_choice;
 mod backups;
 mod first_lease;
+mod instants;
 mod restore_points;
 mod streams_backups;
 mod tiered_storage;

@@ -1,11 +1,13 @@
 //! Transactions move money between a tiered, a compacted and a queue topic, while backups are taken under faults.
-//! In each backup that claims one instant, the sum is zero.
+//! In each backup that claims one instant, the sum is zero, and so it is after a plain restore.
 
+use super::mirroring::start_standby;
 use super::{Outcome, client, start, tiering, wait_until_healthy};
+use crate::client::command::backup_job;
 use crate::client::copier::{self, END_TXN, Identity, TRANSACTION};
 use crate::client::wire::{checked, text};
 use crate::client::{Client, admin, producer};
-use crate::invariants::restore_points::{Backup, table_of};
+use crate::invariants::restore_points::{Backup, ConsumedRecord, read, table_of};
 use crate::nemesis::kinds::FaultKind::{self, Isolation, Kill, Pause, Reset, Stop};
 use crate::nemesis::{Nemesis, Promises};
 use crate::setup::Setup;
@@ -18,6 +20,7 @@ use std::io;
 use std::rc::Rc;
 use storage::batch::{BatchBuilder, ProducerFields};
 use storage::compress::Compression;
+use transport::wire::backup::{BackupOperation, RestoreOptions};
 
 /// Times in ms.
 const DURATION: u64 = 20_000;
@@ -52,9 +55,16 @@ pub fn run(seed: u64) -> Outcome {
     let wanted = bank.backups.borrow().len() + 3;
     let has_claims = world.run_until(3 * DURATION, |_| bank.backups.borrow().len() >= wanted);
     assert!(has_claims, "the backups of a healthy cluster claim no instant");
-    bank.is_closed.set(true);
-    let transfers = Vec::from_iter(bank.backups.take().iter().map(|backup| audit(world, &client, backup)));
-    assert!(transfers.last() > Some(&0), "the backups have no transfer");
+    let backups = bank.backups.take();
+    let client = lose_cluster(seed, world, &client, &bank);
+    check_plain_restore(world, &client);
+    let mut transfers = 0;
+    for backup in backups {
+        let tables =
+            ACCOUNTS.map(|(topic, _)| backup.restore(world, &client, topic).expect("a complete backup").1);
+        transfers = audit(&format!("backup {}", backup.number), tables);
+    }
+    assert!(transfers > 0, "the backups have no transfer");
     Outcome { counts: world.history.counts(), trace: world.trace.sum(), simulated_ms: world.now() }
 }
 
@@ -84,6 +94,32 @@ fn disturb(world: &mut World) {
         false
     });
     wait_until_healthy(world);
+}
+
+/// All nodes are lost in the middle of further faults. Returns a client of a new cluster.
+fn lose_cluster(seed: u64, world: &mut World, client: &Client, bank: &Bank) -> Client {
+    let (end, mut nemesis) =
+        (world.now() + DURATION / 2, Nemesis::with_faults(world, &FAULTS, Promises::default()));
+    while world.now() < end {
+        nemesis.step(world);
+        world.tick();
+    }
+    nemesis.heal(world);
+    bank.is_closed.set(true);
+    (0..world.places.len()).for_each(|at| world.kill(at));
+    start_standby(seed, world, client, world.setup.clone())
+}
+
+/// It may leave the choice to the user.
+fn check_plain_restore(world: &mut World, client: &Client) {
+    match world.complete(backup_job(client, BackupOperation::Restore(RestoreOptions::default()))) {
+        Ok(_) => {
+            let tables =
+                ACCOUNTS.map(|(topic, _)| world.complete(client.until_done(|| read(client, topic))).1);
+            audit("the plain restore", tables);
+        }
+        Err(error) => assert!(error.to_string().contains("so choose"), "{error}"),
+    }
 }
 
 async fn back_up(client: Client, bank: Rc<Bank>) {
@@ -136,17 +172,16 @@ async fn send(
 }
 
 /// Returns the number of restored transfers.
-fn audit(world: &mut World, client: &Client, backup: &Backup) -> usize {
-    let [ledger, payouts, mut balances] = ACCOUNTS.map(|(topic, _)| {
-        let (_, records) = backup.restore(world, client, topic).expect("a complete backup");
+fn audit(restore: &str, tables: [Vec<ConsumedRecord>; 3]) -> usize {
+    let [ledger, payouts, mut balances] = tables.map(|records| {
         let amount =
             |(key, value): (_, Vec<u8>)| (key, i64::from_be_bytes(value.try_into().expect("an amount")));
         BTreeMap::<Vec<u8>, i64>::from_iter(table_of(&records).into_iter().map(amount))
     });
     let last = BTreeMap::from_iter(balances.extract_if(.., |key, _| key.len() == 1));
     let sum: i64 = [&ledger, &payouts, &balances].into_iter().flat_map(BTreeMap::values).sum();
-    assert_eq!((sum, &payouts), (0, &balances), "backup {} splits a transfer", backup.number);
+    assert_eq!((sum, &payouts), (0, &balances), "{restore} splits a transfer");
     let expected = BTreeMap::from_iter(payouts.iter().map(|(key, amount)| (key[..1].to_vec(), *amount)));
-    assert_eq!(last, expected, "backup {} has lost values to compaction", backup.number);
+    assert_eq!(last, expected, "{restore} has lost values to compaction");
     ledger.len()
 }

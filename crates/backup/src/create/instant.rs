@@ -4,15 +4,19 @@
 //!   hold the commits, and await those under way ─► offsets of groups ─► end offsets, phase by phase ─► release
 //! ```
 //! Each transaction then has its marker below all cuts, or below none. The uploads do not depend on the cuts, so a
-//! backup without the proof is as good as one that never had them.
+//! backup without the proof is as good as one that never had them. The proof needs only the manifests, whoever has
+//! written them.
 
 use super::{NewBackup, Phase};
-use crate::contents::{BackupInstant, has_new_records};
+use crate::PARALLEL_PARTITIONS;
+use crate::contents::{BackupInstant, MIRRORED, has_new_records};
 use common::types::{ErrorCode, LeaderEpoch, TopicPartition};
 use config::Overrides;
 use coordinator::group::backup::SavedOffset;
+use futures_util::future::try_join_all;
+use host::configs::of_topic;
 use host::metadata_wait::{NO_TOPICS, catch_up};
-use host::steps::{BackupStep, InstantAction, StepError};
+use host::steps::{BackupStep, FAILOVER_TIME, InstantAction, StepError};
 use metadata::MetadataImage;
 use metadata::controller::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::ConfigResource;
@@ -20,12 +24,12 @@ use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tiered::LogCut;
-use tokio::time::{sleep, timeout};
+use tiered::{LeaderCut, LogCut, PinnedLog};
+use tokio::time::{Instant, sleep, timeout};
 
 /// For each part of an attempt. A hold that outlasts its second is still unbroken if no commit has come.
 const STEP_TIME: Duration = Duration::from_secs(3);
-/// Before the second and last attempt. A crashed broker has been fenced by then.
+/// Between two attempts, so that commits are not held back for most of the time.
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// The reason why a backup is not known to be one instant. It names no topic, because every user of backups sees it.
@@ -37,19 +41,19 @@ pub(super) enum SplitRisk {
     BrokenHold,
     #[error("a leader changed, or a partition was added")]
     ChangedLeaders,
+    #[error("a new leader lacked records of the backup's instant")]
+    Diverged,
     #[error("records were compacted or deleted before their upload")]
     LostRecords,
     #[error("it is incomplete")]
     Incomplete,
-    #[error("it has mirrored topics, whose source's commits cannot be held back")]
-    Mirrored,
 }
 
 pub(super) struct ChosenInstant {
     /// At least as recent as the instant, with the same leaders.
     pub image: Arc<MetadataImage>,
     pub offsets: GroupOffsets,
-    cuts: BTreeMap<TopicPartition, LogCut>,
+    cuts: BTreeMap<TopicPartition, LeaderCut>,
 }
 
 type GroupOffsets = Vec<Vec<(String, Vec<SavedOffset>)>>;
@@ -71,12 +75,15 @@ pub(super) struct InstantFinder<'a>(pub &'a NewBackup<'a>);
 impl InstantFinder<'_> {
     pub async fn choose(&self) -> Result<ChosenInstant, SplitRisk> {
         let image = self.0.cx.services.broker.metadata.image();
-        let number = self.0.running.number;
-        match self.attempt(number, number).await {
-            Err(_) if has_transactions(&image) => sleep(PAUSE).await,
-            outcome => return outcome,
+        let (number, begun) = (self.0.running.number, Instant::now());
+        let mut hold = number;
+        loop {
+            match self.attempt(number, hold).await {
+                Err(_) if has_transactions(&image) && begun.elapsed() < FAILOVER_TIME => sleep(PAUSE).await,
+                outcome => return outcome,
+            }
+            hold += 1;
         }
-        self.attempt(number, number + 1).await
     }
 
     async fn attempt(&self, number: u64, hold: u64) -> Result<ChosenInstant, SplitRisk> {
@@ -89,7 +96,7 @@ impl InstantFinder<'_> {
             return Err(SplitRisk::Unavailable);
         }
         let (coordinators, phases) = (partitions_of(&before, TRANSACTIONS_TOPIC), self.phases(&before));
-        let confirm = |action| self.confirm(&before, coordinators.clone(), action, SplitRisk::BrokenHold);
+        let confirm = |action| self.confirm_hold(&before, coordinators.clone(), action);
         let read = in_time(async {
             confirm(InstantAction::Hold(hold)).await?;
             self.read(&before, phases, number).await
@@ -111,7 +118,7 @@ impl InstantFinder<'_> {
         image: &MetadataImage,
         phases: BTreeMap<Phase, Vec<TopicPartition>>,
         number: u64,
-    ) -> Result<(GroupOffsets, BTreeMap<TopicPartition, LogCut>), SplitRisk> {
+    ) -> Result<(GroupOffsets, BTreeMap<TopicPartition, LeaderCut>), SplitRisk> {
         let step = |partition| BackupStep::ReadOffsets { partition };
         let offsets = self.0.cx.services.steps.ask_all_coordinators(OFFSETS_TOPIC, step).await;
         let (offsets, mut cuts) = (offsets.into_iter().collect::<Result<_, _>>()?, BTreeMap::new());
@@ -127,29 +134,73 @@ impl InstantFinder<'_> {
         chosen: Result<ChosenInstant, SplitRisk>,
         has_lost_start: bool,
     ) -> BackupInstant {
-        let proven = async {
-            let ChosenInstant { image, mut cuts, .. } = chosen?;
-            cuts.retain(|at, _| self.0.backup.topics.contains_key(&at.topic));
-            let is_reached =
-                |(at, cut): (_, &LogCut)| self.0.pinned.get(at).is_some_and(|it| it.manifest.end >= cut.end);
-            if !self.0.gaps.is_empty() || !cuts.iter().all(is_reached) {
-                return Err(SplitRisk::Incomplete);
-            }
-            if has_lost_start {
-                return Err(SplitRisk::LostRecords);
-            }
-            let action = InstantAction::Confirm(self.0.running.number);
-            self.confirm(&image, cuts.keys().copied().collect(), action, SplitRisk::LostRecords).await?;
-            Ok(cuts)
-        };
-        let (proven, image) = (proven.await, self.0.cx.services.broker.metadata.image());
+        let (proven, image) =
+            (self.proven_cuts(chosen, has_lost_start).await, self.0.cx.services.broker.metadata.image());
         let is_mirrored =
             |at: &TopicPartition| image.topics.by_id(at.topic).is_some_and(|it| it.mirror.is_some());
-        let lacks_cut = |at| !proven.as_ref().is_ok_and(|cuts| cuts.contains_key(at));
-        let mirrored =
-            self.0.pinned.keys().any(|at| is_mirrored(at) && lacks_cut(at)).then_some(SplitRisk::Mirrored);
-        let risk = proven.as_ref().err().filter(|_| has_transactions(&image)).cloned().or(mirrored);
-        BackupInstant { cuts: proven.unwrap_or_default(), split_risk: risk.map(|risk| risk.to_string()) }
+        let cuts = match proven {
+            Ok(cuts) => cuts,
+            Err(risk) if has_transactions(&image) => {
+                return BackupInstant { cuts: BTreeMap::new(), split_risk: Some(risk.to_string()) };
+            }
+            // These ends keep a restore from a part of the cluster's first transactions.
+            Err(_) => {
+                let own = self.0.pinned.iter().filter(|(at, _)| !is_mirrored(at));
+                own.map(|(at, pinned)| (*at, LogCut { end: pinned.manifest.end, open: vec![] })).collect()
+            }
+        };
+        let has_mirrors = self.0.pinned.keys().any(|at| is_mirrored(at) && !cuts.contains_key(at));
+        BackupInstant { cuts, split_risk: has_mirrors.then(|| MIRRORED.to_owned()) }
+    }
+
+    async fn proven_cuts(
+        &self,
+        chosen: Result<ChosenInstant, SplitRisk>,
+        has_lost_start: bool,
+    ) -> Result<BTreeMap<TopicPartition, LogCut>, SplitRisk> {
+        let ChosenInstant { image, mut cuts, .. } = chosen?;
+        cuts.retain(|at, _| self.0.backup.topics.contains_key(&at.topic));
+        if !self.0.gaps.is_empty() {
+            return Err(SplitRisk::Incomplete);
+        }
+        if has_lost_start {
+            return Err(SplitRisk::LostRecords);
+        }
+        for some in Vec::from_iter(&cuts).chunks(PARALLEL_PARTITIONS) {
+            try_join_all(some.iter().map(|(at, cut)| self.check_manifest(&image, **at, cut))).await?;
+        }
+        Ok(cuts.into_iter().map(|(at, answer)| (at, answer.cut)).collect())
+    }
+
+    /// Checks that the manifest has the records which the leader in `image` had below its cut.
+    async fn check_manifest(
+        &self,
+        image: &MetadataImage,
+        at: TopicPartition,
+        LeaderCut { cut, last_epoch }: &LeaderCut,
+    ) -> Result<(), SplitRisk> {
+        let PinnedLog { manifest, replacing_end, .. } =
+            self.0.pinned.get(&at).ok_or(SplitRisk::Incomplete)?;
+        if manifest.end < cut.end {
+            return Err(SplitRisk::Diverged);
+        }
+        let may_be_compacted = || {
+            let topic = &self.0.backup.topics[&at.topic].name;
+            of_topic(&self.0.cx.services.broker.config, image, topic).cleanup.compact
+        };
+        if replacing_end.unwrap_or_else(|| if may_be_compacted() { manifest.end } else { 0 })
+            > cut.stable_end()
+        {
+            return Err(SplitRisk::LostRecords);
+        }
+        // A leader truncates nothing.
+        let epoch = image.topics.partition(at).map(|partition| partition.leader_epoch);
+        if Some(manifest.leader_epoch()) <= epoch || cut.end <= manifest.start {
+            return Ok(());
+        }
+        let head = self.0.cx.store.load_manifest(at, manifest).await.map_err(|_| SplitRisk::Unavailable)?;
+        let is_same = last_epoch.is_some() && head.epoch_at(cut.end - 1) == *last_epoch;
+        if is_same { Ok(()) } else { Err(SplitRisk::Diverged) }
     }
 
     /// The partitions that get a cut. A mirror follows the commits of another cluster.
@@ -182,16 +233,14 @@ impl InstantFinder<'_> {
         outcomes.into_iter().map(|(at, outcome)| Ok((at, outcome?))).collect()
     }
 
-    /// Fails with `otherwise` unless all leaders answer `true`.
-    async fn confirm(
+    async fn confirm_hold(
         &self,
         image: &MetadataImage,
         partitions: Vec<TopicPartition>,
         action: InstantAction,
-        otherwise: SplitRisk,
     ) -> Result<(), SplitRisk> {
         let answers = self.ask::<bool>(image, partitions, action).await?;
-        answers.iter().all(|(_, is_confirmed)| *is_confirmed).then_some(()).ok_or(otherwise)
+        answers.iter().all(|(_, is_confirmed)| *is_confirmed).then_some(()).ok_or(SplitRisk::BrokenHold)
     }
 }
 

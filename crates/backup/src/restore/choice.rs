@@ -1,11 +1,16 @@
 //! Chooses the cluster to restore from, and then its backup. A confirmed plan has made both choices.
 
-use crate::BackupContext;
+use super::extent::PartitionExtent;
 use crate::contents::ClusterBackup;
 use crate::error::{BackupError, BackupResult};
+use crate::{BackupContext, PARALLEL_PARTITIONS};
 use common::seam::bucket::BucketError;
-use common::types::Uuid;
-use tiered::{RemoteStore, TierError};
+use common::types::{TopicPartition, Uuid};
+use config::duration_text;
+use futures_util::future::try_join_all;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tiered::{ObjectCheck, PartitionRestore, RemoteStore, TierError};
 use transport::wire::backup::RestoreOptions;
 
 pub(super) struct ChosenBackup {
@@ -13,7 +18,7 @@ pub(super) struct ChosenBackup {
     pub backup: ClusterBackup,
     /// Later backups lack the topic.
     pub is_earlier: bool,
-    /// The latest backup, if it is incomplete and an earlier one takes its place.
+    /// The latest backup, if it is incomplete or may split transactions, and an earlier one takes its place.
     pub skipped: Option<ClusterBackup>,
 }
 
@@ -33,8 +38,10 @@ pub(super) async fn choose_backup(
         };
         let is_default = !is_exact && !options.is_live;
         let latest = if is_default { ClusterBackup::latest(&store).await.ok().flatten() } else { None };
-        let skipped =
-            latest.filter(|it| it.number > backup.number && !it.is_complete_for(options.topic.as_deref()));
+        let is_unfit = |it: &ClusterBackup| {
+            !it.is_complete_for(options.topic.as_deref()) || options.topic.is_none() && !it.has_instant()
+        };
+        let skipped = latest.filter(|it| it.number > backup.number && is_unfit(it));
         return Ok(ChosenBackup { store_id: plan.store_id, backup, is_earlier: false, skipped });
     }
     let mut chosen = choose_cluster(cx, options).await?;
@@ -44,11 +51,74 @@ pub(super) async fn choose_backup(
     let topic = options.topic.as_deref();
     if !is_exact && !options.is_live && !chosen.backup.is_complete_for(topic) {
         let store = cx.store.of_cluster(chosen.store_id);
-        if let Some(complete) = last_complete(&store, &chosen.backup, topic).await? {
+        let is_complete = |backup: &ClusterBackup| backup.is_complete_for(topic);
+        if let Some(complete) = last_before(&store, &chosen.backup, topic, is_complete).await? {
             chosen.skipped = Some(std::mem::replace(&mut chosen.backup, complete));
         }
     }
+    if !is_exact && !options.is_live && topic.is_none() {
+        keep_transactions_whole(cx, options, &mut chosen).await?;
+    }
     Ok(chosen)
+}
+
+/// Goes back to the latest backup with an instant, unless that gives up so much that the user has to choose.
+async fn keep_transactions_whole(
+    cx: BackupContext<'_>,
+    options: &RestoreOptions,
+    chosen: &mut ChosenBackup,
+) -> BackupResult<()> {
+    if !chosen.backup.has_instant() {
+        if !has_transaction_in_doubt(cx, options, chosen).await? {
+            return Ok(());
+        }
+        let store = cx.store.of_cluster(chosen.store_id);
+        let whole = last_before(&store, &chosen.backup, None, ClusterBackup::is_whole).await?;
+        let whole = whole.ok_or(BackupError::NoInstant(chosen.backup.number))?;
+        let replaced = std::mem::replace(&mut chosen.backup, whole);
+        chosen.skipped.get_or_insert(replaced);
+    }
+    let Some(latest) = chosen.skipped.as_ref().filter(|latest| !latest.has_instant()) else { return Ok(()) };
+    let (age, interval) = (age_beside(&chosen.backup, latest), latest.interval());
+    if age > 2 * interval.unwrap_or(cx.store.settings.backup_interval) {
+        let age = duration_text(age.as_millis() as u64);
+        return Err(BackupError::OldInstant { whole: chosen.backup.number, latest: latest.number, age });
+    }
+    Ok(())
+}
+
+/// In whole seconds.
+pub(super) fn age_beside(backup: &ClusterBackup, later: &ClusterBackup) -> Duration {
+    Duration::from_secs(later.time.abs_diff(backup.time).div_ceil(1000))
+}
+
+/// Whether the restored records would have a transaction that may have ended while they were uploaded. A commit from
+/// before the backup has its markers in all uploads.
+async fn has_transaction_in_doubt(
+    cx: BackupContext<'_>,
+    options: &RestoreOptions,
+    ChosenBackup { store_id, backup, .. }: &ChosenBackup,
+) -> BackupResult<bool> {
+    let (store, erasures) = (cx.store.of_cluster(*store_id), cx.erasures_of(*store_id).await?);
+    let check = ObjectCheck::new(false, BTreeSet::new());
+    let is_in_doubt = async |at: TopicPartition| -> BackupResult<bool> {
+        let log = cx.remote_log(&store, &backup.topics[&at.topic].name, at);
+        let found = PartitionExtent::of(backup, at, &erasures, options).point.find(&log, &check).await?;
+        let plan = PartitionRestore::plan(log, &found.head, &found.lost).await?;
+        // The timestamps of an open transaction, which its producer chooses, hide that of the last marker.
+        Ok(plan.last_transaction.is_some_and(|time| time >= backup.time || !plan.aborted.is_empty()))
+    };
+    let mut partitions = vec![];
+    for (&topic, saved) in backup.topics.iter().filter(|(_, saved)| backup.covers(saved)) {
+        partitions
+            .extend((0..saved.partitions.len() as i32).map(|partition| TopicPartition { topic, partition }));
+    }
+    for some in partitions.chunks(PARALLEL_PARTITIONS) {
+        if try_join_all(some.iter().map(|at| is_in_doubt(*at))).await?.contains(&true) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A cluster is eligible even if only its earlier backups have the topic.
@@ -144,11 +214,12 @@ async fn latest_eligible(
     Ok(None)
 }
 
-/// The last backup before `latest` that is complete, or complete for the same topic.
-async fn last_complete(
+/// The last backup before `latest` that is fit for the cluster, or for the same topic.
+async fn last_before(
     store: &RemoteStore,
     latest: &ClusterBackup,
     topic: Option<&str>,
+    is_fit: impl Fn(&ClusterBackup) -> bool,
 ) -> Result<Option<ClusterBackup>, TierError> {
     let id = latest.topics.iter().find(|(_, saved)| Some(saved.name.as_str()) == topic).map(|(id, _)| id);
     for number in store.backup_numbers().await?.into_iter().rev().filter(|number| *number < latest.number) {
@@ -160,7 +231,7 @@ async fn last_complete(
         if !is_useful {
             return Ok(None);
         }
-        if backup.is_complete_for(topic) {
+        if is_fit(&backup) {
             return Ok(Some(backup));
         }
     }

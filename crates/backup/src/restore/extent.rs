@@ -17,17 +17,16 @@ pub(super) struct PartitionExtent<'a> {
 }
 
 impl<'a> PartitionExtent<'a> {
-    /// A restore that `is_fallback`, or that wants the latest records of one topic, takes all later uploads.
+    /// A restore that wants the latest records, or those of one topic, takes all later uploads.
     pub fn of(
         backup: &'a ClusterBackup,
         at: TopicPartition,
         erasures: &[BackupErasure],
         options: &RestoreOptions,
-        is_fallback: bool,
     ) -> PartitionExtent<'a> {
         let mut point =
             backup.restore_point(at, erasures, extent(options, &backup.topics[&at.topic].configs));
-        let is_plain = options.topic.is_none() && !options.is_live && !is_fallback;
+        let is_plain = options.topic.is_none() && !options.is_live;
         let cut = backup.cut(at).filter(|_| is_plain || options.backup.is_some() || options.at.is_some());
         point.end = cut.map_or(point.end, |cut| cut.end);
         PartitionExtent { point, cut, time: backup.time }

@@ -25,10 +25,10 @@ use super::error::{BackupError, BackupResult};
 use super::jobs::Job;
 use super::store_access::{await_store_id, await_store_unless_denied};
 use super::{BackupContext, PARALLEL_PARTITIONS, abridged};
-use choice::{ChosenBackup, choose_backup};
+use choice::{ChosenBackup, age_beside, choose_backup};
 use common::seam::Clock;
 use common::types::{TopicPartition, Uuid, Wall};
-use config::{REMOTE_STORAGE, has_internal_name, schedule_target};
+use config::{REMOTE_STORAGE, duration_text, has_internal_name, schedule_target};
 use defaults::RestoreDefaults;
 use host::metadata_wait::catch_up;
 use host::steps::retry_during_failover;
@@ -50,7 +50,7 @@ struct Restore<'a> {
     source_id: Uuid,
     source: Arc<RemoteStore>,
     backup: ClusterBackup,
-    /// The backup stands in for a later, incomplete one, so its later uploads belong to the requested records.
+    /// The backup stands in for a later one, so its later uploads belong to the requested records.
     is_fallback: bool,
     defaults: RestoreDefaults,
     /// This cluster's own store, unless it has none or may only read it.
@@ -195,18 +195,20 @@ fn report_gaps(job: &Job, backup: &ClusterBackup, only: Option<&str>) {
 }
 
 fn warn_of_fallback(job: &Job, backup: &ClusterBackup, later: &ClusterBackup) {
+    let (fault, kind) = if later.gaps.is_empty() {
+        ("may split transactions", "one that splits none")
+    } else {
+        ("is incomplete", "complete one")
+    };
     job.warn(format!(
-        "the later backup {0} is incomplete, so this is the last complete one, with the later uploads that continue \
-         it, which excludes queues and schedule topics; --backup {0} restores the incomplete one",
-        later.number
+        "the later backup {0} {fault}, so this is the last {kind}, which is {1} older, with the later uploads that \
+         continue it, which excludes queues and schedule topics; --backup {0} restores the later one",
+        later.number,
+        duration_text(age_beside(backup, later).as_millis() as u64)
     ));
-    if backup.has_cuts() {
-        let number = backup.number;
-        job.warn(format!("the later uploads may split transactions; --backup {number} restores one instant"));
-    }
 }
 
-/// Names the topics and partitions that only the `later`, incomplete backup has.
+/// Names the topics and partitions that only the `later` backup has.
 fn report_later_additions(job: &Job, backup: &ClusterBackup, later: &ClusterBackup, only: Option<&str>) {
     let mut new = vec![];
     let mut grown = vec![];
@@ -217,12 +219,13 @@ fn report_later_additions(job: &Job, backup: &ClusterBackup, later: &ClusterBack
             Some(_) => {}
         }
     }
+    let which = if later.gaps.is_empty() { "later" } else { "incomplete" };
     if !new.is_empty() {
-        job.fail(format!("only the incomplete backup has {}: restore each with --topic", abridged(&new)));
+        job.fail(format!("only the {which} backup has {}: restore each with --topic", abridged(&new)));
     }
     if !grown.is_empty() {
         job.fail(format!(
-            "only the incomplete backup has all partitions of {}: restore each with --topic, --as and --live",
+            "only the {which} backup has all partitions of {}: restore each with --topic, --as and --live",
             abridged(&grown)
         ));
     }
@@ -381,6 +384,7 @@ impl Restore<'_> {
             }
         }
         self.check_denials()?;
+        self.check_authorizer(topics)?;
         self.warn_of_wider_access();
         if let Some(credentials) = credentials {
             self.list_additions(credentials);

@@ -1,16 +1,24 @@
 //! The permissions that a restore needs, and the access that it grants. Both are checked before any change.
 
-use super::Restore;
+use super::{Restore, SavedTopic};
 use crate::abridged;
 use crate::access::SavedAccess;
 use crate::contents::{SavedCredentials, TopicBackup};
 use crate::error::{BackupError, BackupResult};
 use config::schedule_target;
 use host::acls;
-use metadata::change::{AclBinding, AclPermission, AclResourceType, Operation};
+use metadata::change::{AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, Operation};
 use metadata::controller::{AclFilter, AclPatternFilter, CLUSTER_NAME};
 use metadata::image::AclRequester;
 use std::collections::BTreeMap;
+
+fn applies_to(AclPattern { resource, kind, name }: &AclPattern, topic: &str) -> bool {
+    *resource == AclResourceType::Topic
+        && match kind {
+            AclPatternType::Literal => name == topic || name == "*",
+            AclPatternType::Prefixed => topic.starts_with(name),
+        }
+}
 
 impl Restore<'_> {
     /// `--config` is a change by the caller.
@@ -78,6 +86,19 @@ impl Restore<'_> {
             }
             None => Ok(()),
         }
+    }
+
+    /// Refuses to publish records that the original's authorizer has kept from somebody.
+    pub(super) fn check_authorizer(&self, topics: &[SavedTopic<'_>]) -> BackupResult<()> {
+        let access = self.backup.extension.as_ref().map(|extension| &extension.access);
+        let is_protected = |(_, saved): &SavedTopic<'_>| {
+            let has_acls = self.backup.acls.iter().any(|acl| applies_to(&acl.pattern, &saved.name));
+            access.map_or(has_acls, |access| access.protects(has_acls))
+        };
+        if self.cx.services.broker.config.is_open_to_network() && topics.iter().any(is_protected) {
+            return Err(BackupError::OpenCluster);
+        }
+        Ok(())
     }
 
     pub(super) fn warn_of_wider_access(&self) {

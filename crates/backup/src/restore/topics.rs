@@ -192,8 +192,7 @@ impl Restore<'_> {
         let erasures = self.cx.erasures_of(self.source_id).await?;
         let has_offsets = (0..saved.partitions.len() as i32).all(|partition| {
             let at = TopicPartition { topic: origin.source, partition };
-            let point =
-                PartitionExtent::of(&self.backup, at, &erasures, self.options, self.is_fallback).point;
+            let point = PartitionExtent::of(&self.backup, at, &erasures, self.options).point;
             origin.offsets_of(partition).is_some_and(|copy| point.is_within(copy))
         });
         let is_exact = self.options.backup.is_some() || self.options.at.is_some();
@@ -250,7 +249,7 @@ impl Restore<'_> {
         check: &ObjectCheck,
     ) -> BackupResult<(PartitionRestore, FoundRecords)> {
         let log = self.cx.remote_log(&self.source, &topic.name, at);
-        let mut extent = PartitionExtent::of(&self.backup, at, erasures, self.options, self.is_fallback);
+        let mut extent = PartitionExtent::of(&self.backup, at, erasures, self.options);
         let is_continued = extent.point.extent == RestoreExtent::Continued;
         let confirmed = self.options.plan.as_ref().filter(|_| is_continued);
         let later_end = confirmed.and_then(|plan| plan.later_ends.get(&topic.name)?.get(&at.partition));

@@ -57,6 +57,12 @@ enum NodeAction {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Confirms the settings of restored controllers, so that retention, compaction and queues delete records again
+    ConfirmSettings {
+        /// Skips the confirmation prompt
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Tells a stopped node what has happened to its directories, where it cannot notice that by itself
     Mark(mark::MarkArgs),
 }
@@ -112,8 +118,24 @@ impl NodeArgs {
                 screen.need_terminal()?;
                 confirm_clocks(cluster, screen, yes).await
             }
+            NodeAction::ConfirmSettings { yes } => {
+                screen.need_terminal()?;
+                confirm_settings(cluster, screen, yes).await
+            }
         }
     }
+}
+
+async fn confirm_settings(
+    cluster: &mut ClusterClient,
+    screen: &mut Screen,
+    yes: bool,
+) -> Result<(), CommandError> {
+    screen.confirm("Delete the records that the present settings of topics and groups do not keep?", yes)?;
+    let node = cluster.brokers.keys().next().copied().unwrap_or_default();
+    let was_held = cluster.confirm_settings(node).await?;
+    let outcome = if was_held { "the settings apply from now on" } else { "no deletions were held back" };
+    Ok(screen.tell(outcome.to_owned())?)
 }
 
 /// A broker that refuses does not keep the others in doubt.

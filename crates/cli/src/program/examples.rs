@@ -61,6 +61,7 @@ const EXAMPLES: &[&str] = &[
     "drave node undrain 3",
     "drave node remove 3",
     "drave node confirm-clock",
+    "drave node confirm-settings",
     "drave node mark restored /var/lib/drave/data",
     "drave node mark metadata-lost /var/lib/drave/data",
     "drave feature upgrade",

@@ -45,6 +45,11 @@ impl Clock {
         Now { wall: self.hold(now).earlier(), ..now }
     }
 
+    /// Whether deletions that depend on no time are held back too.
+    pub fn holds_all(&self) -> bool {
+        self.offsets.is_some_and(|offsets| offsets.holds_all.load(std::sync::atomic::Ordering::Relaxed))
+    }
+
     /// Trusts the system clock on an administrator's word. Returns `false` if the node is outvoted.
     pub fn confirm(&self) -> bool {
         let now = self.system_now();

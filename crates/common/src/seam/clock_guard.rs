@@ -1,7 +1,8 @@
 //! The guard of a node's wall clock. The system clock may be wrong by days, and deleted data cannot be restored.
 //!
 //! A node goes by its system clock, or by that of the majority if it is outvoted. The *trusted time* advances only by
-//! what the node sees pass. While the two are far apart, a [`DeletionHold`] applies.
+//! what the node sees pass. While the two are far apart, a [`DeletionHold`] applies. Restored
+//! metadata has the same hold, with a trusted time at which nothing has expired.
 //!
 //! Each time is kept as an *offset* from the monotonic clock in milliseconds, so it advances without updates.
 
@@ -10,7 +11,7 @@ mod tests;
 
 use super::Clock;
 use crate::types::{Mono, Now, Wall};
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use storage::checkpoint::ClockCheckpoint;
 
@@ -58,6 +59,11 @@ impl DeletionHold {
         DeletionHold { now, trusted: now, later_from: now, jumped_at: now }
     }
 
+    /// No time is trusted, so not even a limit of size applies.
+    pub fn is_total(self) -> bool {
+        self.later_from == NEVER && self.trusted.unix_ms() == 0
+    }
+
     /// The time that is safe for any data.
     pub fn earlier(self) -> Wall {
         self.now.min(self.trusted)
@@ -81,6 +87,8 @@ pub(super) struct ClockOffsets {
     at_start: AtomicI64,
     /// The monotonic time at which the doubt may end. `u64::MAX` without a jump.
     confirmed_at: AtomicU64,
+    /// See [`ClockGuard::hold_all`].
+    pub holds_all: AtomicBool,
 }
 
 impl ClockOffsets {
@@ -104,6 +112,14 @@ impl ClockOffsets {
 
     pub fn hold(&self, now: Now) -> DeletionHold {
         let now = self.agreed(now);
+        if self.holds_all.load(Relaxed) {
+            return DeletionHold {
+                now: now.wall,
+                trusted: Wall::from_unix_ms(0),
+                later_from: NEVER,
+                jumped_at: NEVER,
+            };
+        }
         let trusted = time_at(self.trusted.load(Relaxed), now);
         let later_from = if trusted > now.wall {
             now.wall.plus(trusted.since(now.wall) / 2)
@@ -158,6 +174,7 @@ impl ClockGuard {
             majority: UNKNOWN.into(),
             at_start: offset(Clock::wall(), clock.mono()).into(),
             confirmed_at: u64::MAX.into(),
+            holds_all: false.into(),
         }));
         clock.offsets = Some(offsets);
         ClockGuard { clock, offsets, jump: None }
@@ -165,6 +182,11 @@ impl ClockGuard {
 
     pub fn clock(&self) -> Clock {
         self.clock
+    }
+
+    /// Holds back all deletions by settings, for as long as those may be outdated.
+    pub fn hold_all(&self, is_held: bool) {
+        self.offsets.holds_all.store(is_held, Relaxed);
     }
 
     /// Continues from the previous process. A long stop cannot be told from a jump.

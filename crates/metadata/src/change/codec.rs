@@ -112,6 +112,7 @@ kinds! {
     38, 1, LinksFailed;
     39, 1, TopicLoadSet;
     40, 1, BackupsPaused;
+    41, 1, RestoreNoted;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

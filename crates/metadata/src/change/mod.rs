@@ -103,6 +103,16 @@ pub enum Change {
     LinksFailed(LinksFailed),
     TopicLoadSet(TopicLoadSet),
     BackupsPaused(BackupPauses),
+    RestoreNoted(RestoredMetadata),
+}
+
+/// The consequences of the quorum's last resumption from outdated metadata. It needs `drave.version` 11.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RestoredMetadata {
+    /// No administrator has confirmed the settings, which may delete more than the lost ones did.
+    pub holds_deletions: bool,
+    /// The brokers that have since registered with the directories that they were using, and not with backups.
+    pub with_logs_in_use: Vec<BrokerId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

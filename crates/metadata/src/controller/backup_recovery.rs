@@ -170,8 +170,12 @@ pub(super) fn prune(partition: &mut PartitionImage, brokers: &Brokers) {
 pub(super) fn most_recent(partition: &PartitionImage, policy: &IsrPolicy<'_>) -> Option<BrokerId> {
     let is_forced = policy.blank_election;
     let are_all_blank = partition.replica_brokers().all(|id| partition.blank.contains(&id));
-    let may_be_elsewhere =
-        || partition.lacks_logs(policy.min_insync) || policy.brokers.awaited().next().is_some();
+    // A replica gives up its log when the partition moves away.
+    let is_in_use = |id| policy.with_logs_in_use.contains(&id) && !partition.blank.contains(&id);
+    let may_be_elsewhere = || {
+        partition.lacks_logs(policy.min_insync)
+            || policy.brokers.awaited().next().is_some() && !partition.replica_brokers().all(is_in_use)
+    };
     let is_conclusive =
         || have_all_reported(partition) && partition.elr.is_empty() && !are_all_blank && !may_be_elsewhere();
     if !partition.is_recovering() || (!is_forced && !is_conclusive()) {

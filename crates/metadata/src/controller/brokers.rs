@@ -139,6 +139,9 @@ impl Command for RegisterBroker {
         let is_original = self.copied_directories.is_empty()
             && previous.is_some_and(|previous| self.shares_a_directory(previous));
         draft.add(edit_lease(image, |lease| lease.register(self.id, is_original)));
+        if is_original {
+            draft.add(Vec::from_iter(super::outdated_metadata::note_logs_in_use(image, self.id)));
+        }
         let unclean = self.unclean(registered);
         settle_started(&mut draft, self.id, &unclean, &restored, inputs);
         restore_topics::distrust_replicas(&mut draft, self.id, &unclean, &restored);

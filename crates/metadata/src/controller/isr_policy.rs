@@ -5,7 +5,7 @@ use super::{ElectionWait, Policy};
 use crate::MetadataImage;
 use crate::change::{BalancerState, Change, ConfigSet};
 use crate::image::{Brokers, ConfigResource, PartitionImage};
-use common::types::{TopicPartition, Uuid};
+use common::types::{BrokerId, TopicPartition, Uuid};
 use config::{MIN_INSYNC_REPLICAS, MinInsync, Overrides, TopicConfig, TopicSetting};
 
 const UNCLEAN_ELECTION: &str = TopicSetting::UNCLEAN_LEADER_ELECTION_ENABLE.name;
@@ -22,6 +22,8 @@ pub(super) struct DefaultIsrPolicy {
 #[derive(Clone, Copy)]
 pub(super) struct IsrPolicy<'a> {
     pub brokers: &'a Brokers,
+    /// See [`crate::change::RestoredMetadata`].
+    pub with_logs_in_use: &'a [BrokerId],
     /// `min.insync.replicas`
     pub min_insync: MinInsync,
     /// Whether a replica that may lack acknowledged records can be elected if there is no other.
@@ -46,6 +48,7 @@ impl DefaultIsrPolicy {
         let own = ConfigResource::topic(topic);
         IsrPolicy {
             brokers: &image.brokers,
+            with_logs_in_use: &image.restored.with_logs_in_use,
             min_insync: image.configs.effective_min_insync(topic),
             unclean_election: flag(image, &own).unwrap_or(self.unclean_election),
             blank_election: false,

@@ -80,7 +80,7 @@ pub use names::{is_reserved, topic_name_error};
 pub use object_store::{
     CreateFromBackup, LoadTopic, PauseBackups, RecordBackupEvent, RecordLeaseEvent, RenewStoreToken,
 };
-pub use outdated_metadata::{DistrustMetadata, ReportLogs};
+pub use outdated_metadata::{ConfirmSettings, DistrustMetadata, ReportLogs};
 pub use producer_ids::{AllocateProducerIds, ProducerIds};
 pub use queues::{CreateQueueParts, EditQueueRecord, QueueRecordEdit};
 pub use reassignments::{AlterReassignments, Reassignment};

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   DistrustMetadata ─► each broker restarts ─► ReportLogs ─► RegisterBroker ─► `backup_recovery` compares the logs
-//!   no leaders, no      its registration        the replicas  no longer         once no broker is awaited
+//!   no leaders, no      its registration        the replicas  no longer         once all are in use, or no broker is awaited
 //!   trusted replicas    was revoked             follow them   awaited
 //! ```
 
@@ -14,7 +14,8 @@ use super::leadership::changed;
 use super::releases::release;
 use super::restore_topics::{TopicToRestore, restore};
 use super::{Command, Decision, Inputs};
-use crate::change::{BackupRecovery, Change, TopicDeleted};
+use crate::change::{BackupRecovery, Change, RestoredMetadata, TopicDeleted};
+use crate::features::notes_restores;
 use crate::image::{MetadataImage, PartitionImage, ReplicaPlacement};
 use common::types::{BrokerId, LeaderEpoch, TopicPartition, Uuid};
 use serde::{Deserialize, Serialize};
@@ -52,6 +53,8 @@ impl Command for DistrustMetadata {
                 // Their reassignments go on.
                 draft.change_balancer(|state| state.moves.clear());
                 skip_producer_ids(&mut draft);
+                let held = RestoredMetadata { holds_deletions: true, with_logs_in_use: vec![] };
+                draft.add(Vec::from_iter(notes_restores(image).then_some(Change::RestoreNoted(held))));
                 None
             }
         };
@@ -75,6 +78,28 @@ impl DistrustMetadata {
             DistrustMetadata::ReportedByController => image.brokers.awaited().next().is_some(),
         }
     }
+}
+
+/// An administrator's word that the restored settings may delete records.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ConfirmSettings;
+
+impl Command for ConfirmSettings {
+    type Answer = ();
+
+    fn decide(&self, image: &MetadataImage, _inputs: &mut Inputs<'_>) -> Decision<()> {
+        let confirmed = RestoredMetadata { holds_deletions: false, ..(*image.restored).clone() };
+        Ok((Vec::from_iter(image.restored.holds_deletions.then_some(Change::RestoreNoted(confirmed))), ()))
+    }
+}
+
+/// For a registration with the directories that the broker was using. In a backup, a log may be that of a partition
+/// which has moved since.
+pub(super) fn note_logs_in_use(image: &MetadataImage, broker: BrokerId) -> Option<Change> {
+    let mut restored = (*image.restored).clone();
+    restored.with_logs_in_use.push(broker);
+    (notes_restores(image) && image.brokers.get(broker)?.is_revoked())
+        .then_some(Change::RestoreNoted(restored))
 }
 
 /// The epochs skip those that clients and transaction markers may have, even if no record has them.

@@ -266,6 +266,7 @@ fn the_end_of_election_waits_keeps_its_bytes() {
 #[test]
 fn commands_for_outdated_metadata_keep_their_bytes() {
     let at = TopicPartition { topic: TOPIC, partition: 3 };
+    pin("confirm_settings", ConfirmSettings, ());
     let reported = DistrustMetadata::ReportedByBroker(BrokerId(1));
     pin("distrust_metadata", reported, Some(DistrustMetadata::ContinueAt(at)));
     pin(

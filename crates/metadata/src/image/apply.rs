@@ -89,6 +89,7 @@ impl MetadataImage {
             Change::TopicOriginSet(origin) => return self.topics.set_origin(origin),
             Change::TopicLoadSet(set) => return self.topics.set_load(set),
             Change::BackupsPaused(pauses) => self.backup_pauses = Arc::new(pauses.clone()),
+            Change::RestoreNoted(restored) => self.restored = Arc::new(restored.clone()),
             Change::StoreLeaseChanged(lease) => self.store_lease = Arc::new((**lease).clone()),
             Change::BackupsChanged(catalog) => self.backups = Arc::new((**catalog).clone()),
             Change::BalancerChanged(state) => self.balancer = Arc::new(state.clone()),

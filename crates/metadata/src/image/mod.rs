@@ -31,7 +31,7 @@ pub use super::change::{
 
 use super::change::{
     BackupPauses, BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorMemory, MirrorMemorySet, MirrorSet,
-    StoreToken,
+    RestoredMetadata, StoreToken,
 };
 use common::backup_catalog::{BackupCatalog, RunningBackup};
 use common::quota::QuotaRules;
@@ -68,6 +68,7 @@ pub struct MetadataImage {
     pub store_lease: Arc<StoreLease>,
     pub backups: Arc<BackupCatalog>,
     pub backup_pauses: Arc<BackupPauses>,
+    pub restored: Arc<RestoredMetadata>,
     pub balancer: Arc<BalancerState>,
     pub mirrors: RedBlackTreeMapSync<String, Arc<MirrorDefinition>>,
     /// An empty memory is absent.

@@ -107,6 +107,8 @@ impl MetadataImage {
             .then(|| Change::BackupsChanged(Box::new((*self.backups).clone())));
         let pauses =
             (!self.backup_pauses.0.is_empty()).then(|| Change::BackupsPaused((*self.backup_pauses).clone()));
+        let restored =
+            (self.restored != Default::default()).then(|| Change::RestoreNoted((*self.restored).clone()));
         let balancer =
             (self.balancer != Default::default()).then(|| Change::BalancerChanged((*self.balancer).clone()));
         let mirrors = self.mirrors.iter().map(|(name, definition)| {
@@ -127,6 +129,7 @@ impl MetadataImage {
             .chain(lease)
             .chain(backups)
             .chain(pauses)
+            .chain(restored)
             .chain(balancer)
             .chain(mirrors)
             .chain(memories)

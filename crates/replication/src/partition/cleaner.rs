@@ -129,7 +129,8 @@ impl LogCleaner {
         self.skipped.retain(|_, until| *until > now.mono);
         let mut replicas = self.compacted_logs();
         replicas.retain(|replica| {
-            !self.running.contains(&replica.id()) && !self.skipped.contains_key(&replica.id())
+            let is_held = self.context.clock.holds_all() && !config::is_coordinator_topic(replica.topic());
+            !is_held && !self.running.contains(&replica.id()) && !self.skipped.contains_key(&replica.id())
         });
         (self.ranked, self.ranked_at) = (seam::run_blocking(move || rank(&replicas, now)).await, now.mono);
         self.next_ranked()

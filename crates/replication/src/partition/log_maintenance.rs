@@ -360,6 +360,9 @@ impl DirMaintenance {
     }
 
     fn apply_retention(&self, run: RetentionRun, replicas: &[Arc<Replica>], now: Now, hold: DeletionHold) {
+        if hold.is_total() {
+            return;
+        }
         let mut tiered: Vec<_> =
             replicas.iter().filter(|replica| replica.tiering().is_tiered()).cloned().collect();
         tiered.iter().for_each(|replica| replica.expire_tiered(hold));

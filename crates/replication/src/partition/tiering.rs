@@ -359,7 +359,12 @@ impl TieringTask {
 
     async fn try_compact(&mut self, mut writer: HeadWriter) -> Result<HeadWriter, TierError> {
         let (mut round, cleaner) = (self.compaction.take(), self.table.cleaner_config().borrow().clone());
-        let Some(policy) = &self.replica.tiering().remote_compaction().filter(|_| cleaner.enabled) else {
+        let Some(policy) = &self
+            .replica
+            .tiering()
+            .remote_compaction()
+            .filter(|_| cleaner.enabled && !self.clock.holds_all())
+        else {
             return Ok(writer);
         };
         let (head, now) = (writer.head().clone(), self.clock.for_expiry(self.clock.now()));

@@ -185,6 +185,8 @@ pub struct BackupDetails {
     pub number: u64,
     /// It keeps its records when they are deleted from their topics.
     pub is_pinned: bool,
+    /// A restore splits no transaction. `None` if that is unknown, as for a release before 0.8.0.
+    pub has_instant: Option<bool>,
     /// The size of its records, most of which backups share. A backup in format 1 does not know it.
     pub bytes: Option<u64>,
     /// The size of the records that only backups kept when it was taken.

@@ -1,5 +1,5 @@
-//! The messages of `drave check`, `drave partition accept-loss`, `drave partition resolve-conflict` and
-//! `drave node confirm-clock`: JSON in [`super::tagged::INTEGRITY`].
+//! The messages of `drave check`, `drave partition accept-loss`, `drave partition resolve-conflict`,
+//! `drave node confirm-clock` and `drave node confirm-settings`: JSON in [`super::tagged::INTEGRITY`].
 
 use bytes::Bytes;
 use common::types::{Offset, Uuid};
@@ -22,6 +22,8 @@ pub enum IntegrityRequest {
     Loss { topic: Uuid, partition: i32, accept: Option<LossConsent> },
     /// Ends the hold on deletions.
     ConfirmClock,
+    /// Ends the hold after a restore of the controllers, in the whole cluster.
+    ConfirmSettings,
     /// If this follower refuses to truncate its log, it has the controller replace the leader.
     ResolveConflict { topic: Uuid, partition: i32 },
 }
@@ -41,6 +43,8 @@ pub enum IntegrityResponse {
     Loss(Option<UnrepairedDamage>),
     /// `false` if the node is outvoted.
     ClockConfirmed(bool),
+    /// `false` if no deletions were held back.
+    SettingsConfirmed(bool),
     /// The new leader. `None` unless the follower is eligible and in conflict.
     ConflictResolved(Option<i32>),
 }

@@ -30,6 +30,7 @@ pub(super) fn backup_table(report: &BackupReport, screen: &Screen) -> Table {
         "topics",
         "groups",
         "complete",
+        "one_instant",
         "number",
         "uncovered_topics",
     ];
@@ -43,6 +44,7 @@ pub(super) fn backup_table(report: &BackupReport, screen: &Screen) -> Table {
             backup.topics.into(),
             backup.groups.into(),
             backup.is_complete.into(),
+            backup.details.has_instant.into(),
             backup.details.number.into(),
             topic_cell(&backup.details.uncovered_topics, screen),
         ]);
@@ -62,6 +64,7 @@ pub(super) fn restore_points(report: &BackupReport, screen: &Screen) -> Table {
         "verified",
         "expires",
         "complete",
+        "one_instant",
         "uncovered_topics",
         "erased_topics",
     ];
@@ -78,6 +81,7 @@ pub(super) fn restore_points(report: &BackupReport, screen: &Screen) -> Table {
             details.verified_at.map(local_text).into(),
             details.expires_at.map(local_text).into(),
             backup.is_complete.into(),
+            details.has_instant.into(),
             topic_cell(&details.uncovered_topics, screen),
             topic_cell(&details.erased_topics, screen),
         ]);

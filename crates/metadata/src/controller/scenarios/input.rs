@@ -110,6 +110,7 @@ fn submit_recovery(world: &mut World, verb: &str, words: &Words<'_>, items: &[Wo
                 words.number("by").map_or(DistrustMetadata::Begin, DistrustMetadata::ReportedByBroker);
             world.submit(command, |_| String::new())
         }
+        "confirm-settings" => world.submit(ConfirmSettings, |()| String::new()),
         "report-logs" => {
             let found = |item| Some((at(item), output::directory_id(item.number("dir")?)));
             let missing = items.iter().filter(|item| item.has("missing")).map(at).collect();

@@ -174,6 +174,10 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
         Change::TopicLoadSet(set) => format!("restore {:?}", set.load),
         Change::BackupsPaused(pauses) => format!("backups paused {:?}", pauses.0),
+        Change::RestoreNoted(restored) => {
+            let (hold, brokers) = (restored.holds_deletions, restored.with_logs_in_use.iter().map(|id| id.0));
+            format!("restored metadata: holds deletions {hold}, logs in use on {:?}", Vec::from_iter(brokers))
+        }
         Change::TopicOriginSet(origin) => format!("restored offsets {:?}", origin.offsets),
         Change::UncleanElection(election) => format!("unclean election at {}", election.index),
         Change::CommitMissed(missed) => format!("missed commit of producer {}", missed.producer_id),

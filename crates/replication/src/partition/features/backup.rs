@@ -122,13 +122,13 @@ impl<'a> ReplicaBackup<'a> {
         self.state.lock().cut = Some(CleanerLimit { number, epoch, stable_end, since: Instant::now() });
     }
 
-    /// The number of the running backup, and the offset from which no record may replace an earlier one.
-    pub(crate) fn cleaner_limit(&self) -> Option<(u64, Offset)> {
+    /// The offset from which no record may replace an earlier one while the backup runs.
+    pub(crate) fn cleaner_limit(&self) -> Option<Offset> {
         let cut = self.state.lock().cut?;
         let is_valid = cut.epoch == self.replica.published.current().leader_epoch
             && cut.since.elapsed() < MAX_RESERVATION
             && self.is_running(cut.number);
-        is_valid.then_some((cut.number, cut.stable_end))
+        is_valid.then_some(cut.stable_end)
     }
 
     /// Makes a round of compaction due if the topic has a new erasure. Returns whether it has one.

@@ -180,7 +180,7 @@ impl<'a> ReplicaTiering<'a> {
 
     /// Compaction stays below this offset, so that the running backup can be cut at its instant.
     pub(in crate::partition) fn cleaner_limit(&self) -> Offset {
-        self.backup().and_then(|backup| backup.cleaner_limit()).map_or(Offset::MAX, |(_, limit)| limit)
+        self.backup().and_then(|backup| backup.cleaner_limit()).unwrap_or(Offset::MAX)
     }
 
     /// After an erasure, the log is to be compacted up to this offset, regardless of its dirty ratio.

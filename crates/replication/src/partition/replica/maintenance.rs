@@ -18,7 +18,7 @@ use storage::log::{
     Synced,
 };
 use storage::producers::ProducerState;
-use tiered::{LogCut, PinnedLog};
+use tiered::{LeaderCut, LogCut, PinnedLog};
 use tokio::time::Instant;
 
 /// The values of one log in the checkpoints of its directory.
@@ -380,7 +380,7 @@ impl Replica {
     }
 
     /// The end of the leader's log for the instant of a backup.
-    pub fn cut_for_backup(&self, number: u64, epoch: LeaderEpoch) -> Result<LogCut, ErrorCode> {
+    pub fn cut_for_backup(&self, number: u64, epoch: LeaderEpoch) -> Result<LeaderCut, ErrorCode> {
         let backup = self.tiering().backup().ok_or(ErrorCode::KafkaStorageError)?;
         self.check_dir()?;
         let inner = self.inner.lock();
@@ -390,20 +390,7 @@ impl Replica {
         }
         let cut = LogCut::at(inner.log.log_end_offset(), inner.log.producers());
         backup.cut(number, epoch, cut.stable_end());
-        Ok(cut)
-    }
-
-    /// Whether the uploads since the cut have the records of that instant: a leader truncates nothing, and no cleaner
-    /// has let a later record replace one of them.
-    pub fn has_kept_cut(&self, number: u64, epoch: LeaderEpoch) -> Result<bool, ErrorCode> {
-        self.check_leader(epoch)?;
-        let limit = self.tiering().backup().and_then(|backup| backup.cleaner_limit());
-        let Some((_, limit)) = limit.filter(|(of, _)| *of == number) else { return Ok(false) };
-        let remote =
-            self.tiering().remote_log().and_then(|log| log.view().ok()).map(|it| it.head.compacted_end);
-        let local =
-            self.compacted_end().filter(|_| !self.tiering().is_tiered()).map(|_| self.unseen_by_cleaner());
-        Ok(remote.max(local) <= Some(limit))
+        Ok(LeaderCut { last_epoch: inner.log.epochs().epoch_at(cut.end - 1), cut })
     }
 
     /// Has the remote log pinned once its uploads reach `goal`. `None` until then.

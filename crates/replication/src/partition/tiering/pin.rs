@@ -82,8 +82,9 @@ impl TieringTask {
             self.replica.start_reason(self.replica.published_offsets().log_start),
             Some(RetentionTime | RetentionSize | TieredRetentionTime | TieredRetentionSize)
         );
-        let pinned =
-            PinnedLog { manifest, backup_only_bytes: self.unused.pinned_bytes(), starts_by_retention };
+        let (backup_only_bytes, replacing_end) =
+            (self.unused.pinned_bytes(), Some(writer.head().replacing_end()));
+        let pinned = PinnedLog { manifest, backup_only_bytes, starts_by_retention, replacing_end };
         self.replica.tiering().backup().inspect(|backup| backup.answer_pin(request, pinned));
         Ok(writer)
     }
