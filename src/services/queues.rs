@@ -327,23 +327,25 @@ fn finished_end(
 /// The first offset from `finished` on that is neither aborted nor a marker. Only a full queue reads its log for that.
 async fn first_record(replica: &Arc<Replica>, finished: Offset) -> Offset {
     let known = replica.queue().backlog();
-    let mut first = if known.finished <= finished { known.records_from.max(finished) } else { finished };
+    let first = if known.finished <= finished { known.records_from.max(finished) } else { finished };
     if !replica.queue().is_full() {
         return first;
     }
     let replica = replica.clone();
-    seam::run_blocking(move || {
-        let (epoch, isolation) = (replica.published_offsets().leader_epoch, Isolation::ReadCommitted);
-        loop {
-            let wanted = BatchSelection { epoch, first, last: Offset::MAX, max_bytes: SCAN_BYTES, isolation };
-            let batches = replica.read_batches(&wanted).unwrap_or_default().batches;
-            match batches.iter().take_while(|batch| batch.is_aborted || batch.is_control).last() {
-                Some(batch) => first = batch.last + 1,
-                None => return first,
-            }
+    seam::run_blocking(move || skip_unreadable(&replica, first, SCAN_BYTES)).await
+}
+
+/// Passes markers and aborted batches, in reads of `max_bytes`. Blocks.
+pub(super) fn skip_unreadable(replica: &Replica, mut first: Offset, max_bytes: usize) -> Offset {
+    let (epoch, isolation) = (replica.published_offsets().leader_epoch, Isolation::ReadCommitted);
+    loop {
+        let wanted = BatchSelection { epoch, first, last: Offset::MAX, max_bytes, isolation };
+        let batches = replica.read_batches(&wanted).unwrap_or_default().batches;
+        match batches.iter().take_while(|batch| batch.is_aborted || batch.is_control).last() {
+            Some(batch) => first = batch.last + 1,
+            None => return first,
         }
-    })
-    .await
+    }
 }
 
 #[cfg(test)]

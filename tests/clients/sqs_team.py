@@ -56,6 +56,11 @@ with subprocess.Popen(command, cwd=Path(__file__).parent, stdout=sys.stderr) as 
         worker.terminate()
 assert "User:ann" not in drave("status")
 
+app.drave("queue delete shop-jobs --yes")
+assert "shop-jobs" not in drave("topic list") + drave("group list")
+app.drave("topic restore shop-jobs")
+assert {"shop-jobs", "delay.sqs.shop-jobs", "dlq.sqs.shop-jobs"} <= set(drave("topic list").split())
+
 # A schedule that is no part of a queue still depends on its creator, and the deletion of the ACL says so.
 app.drave("topic create shop-later --config drave.schedule.target=shop-mails")
 revocation = [HOME / "drave", *"acl delete User:app --operation all --topic shop- --prefix".split()]

@@ -50,6 +50,9 @@ impl FilterMistake {
         let values = items.iter().filter_map(|item| item.split_once('=')).flat_map(|(_, all)| all.split('|'));
         let mut patterns = values.map(str::trim).filter_map(|value| Some((value, before_wildcard(value)?)));
         match patterns.next().filter(|_| self == FilterMistake::ForeignWildcard) {
+            Some((value, "")) => {
+                format!("Write * for any value, or {}* to match this very text.", value.trim_end_matches('*'))
+            }
             Some((value, start)) => format!(
                 "Write {start}* for all values that begin with '{start}', or {}* to match this very text.",
                 value.trim_end_matches('*')

@@ -36,6 +36,7 @@ pub struct GroupLag {
     /// The topics with old unread records to which the members subscribe.
     pub(crate) overdue: Vec<String>,
     pub(super) max_poll_interval: Duration,
+    pub(super) left_at: Option<Wall>,
     pub(super) standstills: Standstills,
 }
 
@@ -128,15 +129,15 @@ async fn update(
             Some(offsets) => measure(group, last, offsets, ends, pass),
             None => carry_over(group, last),
         };
-        let ChosenGroup { members, has_history, max_poll_interval, .. } = *group;
-        GroupLag { members, has_history, max_poll_interval, ..lag }
+        let ChosenGroup { members, has_history, max_poll_interval, left_at, .. } = *group;
+        GroupLag { members, has_history, max_poll_interval, left_at, ..lag }
     };
     let mut lags = Vec::from_iter(chosen.iter().map(lag));
     lags.sort_by(|a, b| a.group.cmp(&b.group));
     super::slow_groups::find_overdue(services, &mut lags).await;
-    let (now, none) = (services.broker.clock.now().wall, Standstills::new());
+    let (now, none) = (services.broker.clock.now().wall, GroupLag::default());
     for lag in &mut lags {
-        let last = GroupLag::find(&previous, &lag.group).map_or(&none, |last| &last.standstills);
+        let last = GroupLag::find(&previous, &lag.group).unwrap_or(&none);
         lag.standstills = LagPass { lag, now, elapsed }.standstills(last);
     }
     services.group_lags.send_replace(lags.into());

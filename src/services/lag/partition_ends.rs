@@ -3,6 +3,7 @@
 //! It asks each leader once for all partitions. A tagged field of the request asks for the times of records too.
 
 use crate::services::Services;
+use crate::services::queues::skip_unreadable;
 use common::seam;
 use common::types::{BrokerId, LeaderEpoch, Offset, TopicPartition};
 use coordinator::transaction::record::NamedPartition;
@@ -15,6 +16,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use peer::LeaderRoute;
+use replication::partition::replica::Replica;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +25,8 @@ use transport::wire::tagged::{RECORD_TIMES, decode_numbers, encode_numbers};
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// A version of ListOffsets with tagged fields.
 const VERSION: i16 = 7;
+/// Bounds the search for a record behind markers and aborted transactions.
+const MAX_SKIPPED: Offset = 10_000;
 /// The timestamp with which ListOffsets asks for the end of a partition.
 pub const LATEST: i64 = -1;
 
@@ -93,9 +97,20 @@ fn read_end(
     let topic = image.topics.by_name(&key.0)?.id;
     let replica = services.broker.replicas.get(TopicPartition { topic, partition: key.1 }).ok()?;
     replica.check_leader(LeaderEpoch::NONE).ok()?;
-    let time = |offset: &Offset| Some((*offset, replica.timestamp_at(*offset).ok()??));
+    let time =
+        |offset: &Offset| Some((*offset, replica.timestamp_at(first_record(&replica, *offset)).ok()??));
     let times = offsets.iter().filter_map(time).collect();
     Some(PartitionEnd { end: replica.published_offsets().high_watermark, times })
+}
+
+/// A consumer that commits the offset after its last record stands before the marker of that transaction.
+fn first_record(replica: &Replica, offset: Offset) -> Offset {
+    let is_near_end = replica.published_offsets().high_watermark.saturating_sub(offset) <= MAX_SKIPPED;
+    if is_near_end && offset >= replica.local_log_start() {
+        skip_unreadable(replica, offset, 1)
+    } else {
+        offset
+    }
 }
 
 /// `None` if the leader does not respond, or is replaced.

@@ -1,4 +1,4 @@
-//! Finds the partitions in which running consumers commit no progress, although records wait.
+//! Finds the partitions in which consumers commit no progress, although records wait.
 
 use super::group_lag::{GroupLag, PartitionLag};
 use super::slow_groups::OVERDUE;
@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// Java's default. Some clients send a shorter rebalance timeout, but allow a poll any time.
 const MIN_POLL_INTERVAL: Duration = Duration::from_mins(5);
+/// So many consumers that have come and gone without passing a record have failed at it.
+const MIN_DEPARTURES: u32 = 3;
 
 /// For how long the committed offset of a partition has stood before an unread record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,6 +22,10 @@ pub(crate) struct Standstill {
     attended: Duration,
     /// The same for the previous offset. Some consumers, such as sinks that write files, commit rarely.
     usual: Duration,
+    /// The longest `max.poll.interval.ms` of those consumers.
+    poll_interval: Duration,
+    /// How often the group's last member has left.
+    departures: u32,
     pub is_stuck: bool,
 }
 
@@ -33,18 +39,24 @@ pub(super) struct LagPass<'a> {
 }
 
 impl LagPass<'_> {
-    pub fn standstills(&self, last: &Standstills) -> Standstills {
-        let mut found = Standstills::new();
+    pub fn standstills(&self, last: &GroupLag) -> Standstills {
+        let has_left = self.lag.left_at.is_some() && self.lag.left_at != last.left_at;
+        let (mut found, last) = (Standstills::new(), &last.standstills);
         for partition in &self.lag.partitions {
             if partition.unread_since.is_some() || !last.is_empty() {
                 let place = (partition.topic.clone(), partition.partition);
-                found.extend(self.standstill(partition, last.get(&place)).map(|it| (place, it)));
+                found.extend(self.standstill(partition, last.get(&place), has_left).map(|it| (place, it)));
             }
         }
         found
     }
 
-    fn standstill(&self, partition: &PartitionLag, last: Option<&Standstill>) -> Option<Standstill> {
+    fn standstill(
+        &self,
+        partition: &PartitionLag,
+        last: Option<&Standstill>,
+        has_left: bool,
+    ) -> Option<Standstill> {
         let Some(same) = last.filter(|last| last.offset == partition.committed) else {
             let usual = last.map_or(Duration::ZERO, |last| last.attended);
             let is_needed = partition.unread_since.is_some() || usual > OVERDUE;
@@ -61,9 +73,15 @@ impl LagPass<'_> {
         let is_attended = self.lag.overdue.contains(&partition.topic)
             || self.lag.members > 0 && self.now.since(written) < OVERDUE;
         let attended = same.attended + if is_attended { self.elapsed } else { Duration::ZERO };
-        let limit = self.lag.max_poll_interval.max(MIN_POLL_INTERVAL).max(2 * same.usual) + OVERDUE;
-        let is_stuck = is_attended && attended >= limit;
-        Some(Standstill { lasted: same.lasted + self.elapsed, attended, is_stuck, ..*same })
+        let poll_interval = same.poll_interval.max(self.lag.max_poll_interval).max(MIN_POLL_INTERVAL);
+        let reads_other_topics = self.lag.members > 0 && !is_attended;
+        let departures = if reads_other_topics { 0 } else { same.departures + u32::from(has_left) };
+        // A consumer that hangs leaves its group at the end of the poll interval, and one that crashes is rarely seen.
+        let has_given_up =
+            departures >= MIN_DEPARTURES || departures > 0 && attended + OVERDUE >= poll_interval;
+        let (lasted, limit) = (same.lasted + self.elapsed, poll_interval.max(2 * same.usual) + OVERDUE);
+        let is_stuck = is_attended && attended >= limit || has_given_up && lasted >= limit;
+        Some(Standstill { lasted, attended, poll_interval, departures, is_stuck, ..*same })
     }
 }
 
@@ -101,7 +119,7 @@ mod tests {
     use super::*;
 
     /// Each minute is a letter. `+`: the group commits progress; `-`: it has members; `.`: it has none; `i`: it has
-    /// members, but no unread record.
+    /// members, but no unread record; `x`: its last member has just left.
     fn summary(minutes: &str, max_poll_minutes: u64) -> Option<String> {
         let (mut lag, mut committed) = (GroupLag::default(), 500);
         for (minute, letter) in (10..).zip(minutes.chars()) {
@@ -111,14 +129,15 @@ mod tests {
                 PartitionLag { topic: "orders".into(), partition: 2, committed, records, unread_since };
             let last = std::mem::replace(&mut lag, GroupLag::new("shop".into(), "Stable", vec![partition]));
             (lag.members, lag.max_poll_interval) =
-                (usize::from(letter != '.'), Duration::from_mins(max_poll_minutes));
+                (usize::from(!".x".contains(letter)), Duration::from_mins(max_poll_minutes));
+            lag.left_at = if letter == 'x' { Some(Wall::from_unix_ms(minute)) } else { last.left_at };
             lag.overdue.extend("+-".contains(letter).then(|| "orders".to_owned()));
             let pass = LagPass {
                 lag: &lag,
                 now: Wall::from_unix_ms(minute * 60_000),
                 elapsed: Duration::from_mins(1),
             };
-            lag.standstills = pass.standstills(&last.standstills);
+            lag.standstills = pass.standstills(&last);
         }
         warning(&lag).map(|problem| problem.summary)
     }
@@ -129,6 +148,8 @@ mod tests {
         assert_eq!(summary("---------", 5).as_deref(), Some(expected));
         assert!(summary("-.-.-.-.-.-.-", 5).is_some(), "it crashes at the record, and starts again");
         assert!(summary("--------+-+------", 0).is_some(), "it was stuck before");
+        assert!(summary("-----x...", 5).is_some(), "it hangs, and has left its group");
+        assert!(summary("-xxxxxxx", 5).is_some(), "it crashes within seconds");
     }
 
     #[test]
@@ -138,7 +159,9 @@ mod tests {
             ("------", 0),
             ("-------------------------", 30),
             ("................--", 5),
-            ("--------..", 5),
+            ("--x.........", 5),
+            ("----------x.........", 30),
+            ("-xxx", 5),
             ("--------+", 5),
             ("----------+----------+----------", 5),
         ] {

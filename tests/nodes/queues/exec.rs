@@ -47,6 +47,20 @@ fn jobs_run_in_parallel_and_finish_after_an_interrupt() {
 }
 
 #[test]
+fn a_worker_outlasts_a_restart_of_the_only_node() {
+    let (mut cluster, user) = start(&[]);
+    user.drave(CREATE).ok();
+    let worker =
+        Running::start(&mut user.command("drave", &words("cat", &[])), &user.home.path().join("worker.log"));
+    user.await_text("group list", "Stable");
+    assert!(cluster.node(1).terminate().success());
+    wait_until("the worker misses the node", || worker.said().contains("retrying"));
+    cluster.node(1).restart();
+    produce(&user, "afterwards\n");
+    wait_until("the worker goes on", || worker.said().contains("afterwards"));
+}
+
+#[test]
 fn a_job_keeps_its_lock_for_as_long_as_it_runs() {
     let (_cluster, user) = start(&[]);
     user.drave(&format!("{CREATE} --lock 2s")).ok();

@@ -98,12 +98,17 @@ fn a_full_queue_waits_for_a_slow_a_dead_and_a_missing_group() {
 }
 
 #[test]
-fn piped_input_waits_for_room() {
-    let queue = Queue::create("workers");
+fn piped_input_waits_for_room_even_across_a_restart() {
+    let mut queue = Queue::create("workers");
     queue.produce("1\n2\n3\n4\n5\n").ok();
     let mut command = queue.user.command("sh", &["-c", "echo 6 | drave produce jobs && echo stored"]);
     let producer = Running::start(&mut command, &queue.user.home.path().join("producer.log"));
     wait_until("the producer says that it waits", || producer.said().contains("waiting for room"));
+    assert!(queue.broker.terminate().success());
+    wait_until("the producer misses the leader", || {
+        producer.said().contains("waiting for the queue's leader")
+    });
+    queue.broker.restart();
     assert_eq!(queue.consume("--share workers --count 6"), "1\n2\n3\n4\n5\n6\n");
     wait_until("the producer succeeds", || producer.said().contains("stored"));
 }

@@ -112,3 +112,20 @@ fn the_user_chooses_if_the_last_instant_is_old() {
     user.refused("backup restore --yes", &format!("so choose: --backup {whole} restores it"));
     user.drave(&format!("backup restore --yes --backup {whole}")).ok();
 }
+
+#[test]
+fn a_queue_returns_with_its_dead_letters_and_its_schedule() {
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let node = Broker::start(&[&settings(&url, "")[..], &[MANUAL_BACKUPS]].concat());
+    let user = User::of(&node.address());
+    user.drave("queue create jobs --group workers --attempts 2").ok();
+    user.drave("topic create later --config drave.schedule.target=jobs").ok();
+    shell(&user, "echo failed | drave produce jobs; drave consume jobs --share workers --exit --exec false");
+    shell(
+        &user,
+        "drave backup create; drave queue delete jobs --yes; drave backup restore --topic jobs --yes",
+    );
+    shell(&user, "drave group redrive workers; echo delayed | drave produce later -H drave.delay.ms=1");
+    assert_eq!(shell(&user, "drave consume jobs --share workers --count 2 | sort"), "delayed\nfailed\n");
+}

@@ -83,7 +83,9 @@ impl Restore<'_> {
 
     fn is_chosen(&self, at: TopicPartition) -> bool {
         let topic = self.backup.topics.get(&at.topic);
-        topic.is_some_and(|topic| self.options.topic.as_ref().is_none_or(|chosen| *chosen == topic.name))
+        self.parts.contains(&at.topic)
+            || topic
+                .is_some_and(|topic| self.options.topic.as_ref().is_none_or(|chosen| *chosen == topic.name))
     }
 
     fn report_kept(&self, group: &str, at: TopicPartition, own: Offset, saved: Offset) {

@@ -37,6 +37,7 @@ use metadata::controller::Command;
 use metadata::image::TopicImage;
 use progress::{TopicStage, expected_expiry, expiry_warning};
 use schema::registry::SCHEMAS_TOPIC;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use storage::kafka_uuid;
@@ -52,6 +53,8 @@ struct Restore<'a> {
     backup: ClusterBackup,
     /// The backup stands in for a later one, so its later uploads belong to the requested records.
     is_fallback: bool,
+    /// The topics that are restored beside the one of `--topic`.
+    parts: BTreeSet<Uuid>,
     defaults: RestoreDefaults,
     /// This cluster's own store, unless it has none or may only read it.
     writable: Option<&'a Arc<RemoteStore>>,
@@ -83,7 +86,10 @@ pub(super) async fn restore(cx: BackupContext<'_>, job: &Job, options: &RestoreO
     let is_whole_cluster = options.topic.is_none();
     let defaults =
         RestoreDefaults::new(&chosen.backup, &broker.config, &broker.metadata.image(), is_whole_cluster);
+    let queue = options.topic.as_ref().filter(|_| options.new_name.is_none());
+    let parts = queue.map(|name| related::missing_parts(&chosen.backup, name, &broker.metadata.image()));
     let restore = Restore {
+        parts: parts.unwrap_or_default(),
         cx,
         job,
         options,
@@ -303,6 +309,7 @@ impl Restore<'_> {
             credentials = Some(self.credentials()?);
         }
         let mut topics = topics_of(&self.backup, self.options.topic.as_deref());
+        topics.extend(self.parts.iter().map(|id| (*id, &self.backup.topics[id])));
         topics.sort_by_key(|(_, saved)| (schedule_target(&saved.configs).is_some(), &saved.name));
         self.review(&topics, credentials.as_ref())?;
         if self.options.is_dry_run {
@@ -393,16 +400,9 @@ impl Restore<'_> {
             self.job.warn(warning);
         }
         if self.includes_groups() {
-            self.warn_of_missing_topics();
             self.warn_of_group_defaults();
         }
         Ok(())
-    }
-
-    fn warn_of_missing_topics(&self) {
-        let Some(name) = &self.options.topic else { return };
-        let warnings = related::missing_topics(&self.backup, name, &self.metadata().image());
-        self.job.report.lock().warnings.extend(warnings);
     }
 
     fn warn_of_group_defaults(&self) {

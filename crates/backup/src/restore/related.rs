@@ -1,49 +1,45 @@
 //! The topics that belong to a queue beside its own: its schedule topics, and the dead-letter topics of its groups.
 
-use crate::contents::ClusterBackup;
+use crate::contents::{ClusterBackup, TopicBackup};
+use common::types::Uuid;
 use config::{QUEUE_GROUPS, schedule_target};
 use metadata::MetadataImage;
 use metadata::image::ConfigResource;
 use metadata::principals::copy_target;
 use std::collections::BTreeSet;
 
-/// A warning for each of them that the backup has, and that the cluster lacks.
-pub(super) fn missing_topics(backup: &ClusterBackup, name: &str, image: &MetadataImage) -> Vec<String> {
-    let Some((id, queue)) = backup.topics.iter().find(|(_, topic)| topic.name == name) else { return vec![] };
+/// Those that are restored with a topic, because the cluster lacks it and them, or an earlier run has begun them.
+pub(super) fn missing_parts(backup: &ClusterBackup, name: &str, image: &MetadataImage) -> BTreeSet<Uuid> {
+    let is_missing = |(id, saved): &(&Uuid, &TopicBackup)| {
+        let found = image.topics.by_name(&saved.name);
+        found.is_none_or(|topic| topic.origin.as_ref().is_some_and(|origin| origin.source == **id))
+    };
+    let Some((id, queue)) = backup.topics.iter().filter(is_missing).find(|(_, topic)| topic.name == name)
+    else {
+        return BTreeSet::new();
+    };
     let listed = queue.configs.get(QUEUE_GROUPS).into_iter().flat_map(|list| list.split(',')).map(str::trim);
     let readers = backup.share_states.iter().flatten().filter(|(key, _)| key.partition.topic == *id);
     let groups = BTreeSet::from_iter(listed.chain(readers.map(|(key, _)| key.group.as_str())));
     let letters = BTreeSet::from_iter(groups.into_iter().filter_map(|group| {
         copy_target(&backup.configs_of(&ConfigResource::group(group))).map(str::to_owned)
     }));
-    let missing =
-        backup.topics.values().filter(|it| it.name != name && image.topics.by_name(&it.name).is_none());
-    let warnings = missing.filter_map(|topic| {
-        let (records, when) = if letters.contains(&topic.name) {
-            ("dead letters", "first")
-        } else {
-            (schedule_target(&topic.configs).filter(|target| *target == name).map(|_| "delayed messages")?, "afterwards")
-        };
-        Some(format!(
-            "topic {0} has the {records} of {name}, and is not restored with it: run `drave backup restore --topic {0}` \
-             {when}",
-            topic.name
-        ))
-    });
-    warnings.collect()
+    let is_part =
+        |topic: &TopicBackup| letters.contains(&topic.name) || schedule_target(&topic.configs) == Some(name);
+    let parts =
+        backup.topics.iter().filter(is_missing).filter(|(other, topic)| *other != id && is_part(topic));
+    parts.map(|(id, _)| *id).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::contents::TopicBackup;
-    use common::types::Uuid;
     use config::{Overrides, SCHEDULE_TARGET};
     use metadata::change::{Change, TopicCreated};
     use metadata::principals::DEAD_LETTER_TOPIC;
 
     #[test]
-    fn the_plan_of_a_queue_names_its_other_topics_unless_they_exist() {
+    fn a_queue_is_restored_with_its_other_topics_unless_they_exist() {
         let setting = |key: &str, value: &str| Overrides::from([(key.into(), value.into())]);
         let topics = [
             ("mails", setting(QUEUE_GROUPS, "workers")),
@@ -65,9 +61,7 @@ mod tests {
         );
         let named = |image: &MetadataImage| {
             Vec::from_iter(
-                missing_topics(&backup, "mails", image)
-                    .iter()
-                    .map(|it| it.split(' ').nth(1).unwrap().to_owned()),
+                missing_parts(&backup, "mails", image).iter().map(|id| backup.topics[id].name.clone()),
             )
         };
         assert_eq!(named(&image), ["delay.sqs.mails", "dlq.sqs.mails"]);

@@ -312,8 +312,8 @@ impl Restore<'_> {
     /// The settings of the new topic, without the original's defaults.
     pub(super) fn own_configs(&self, saved: &TopicBackup) -> Overrides {
         let mut configs = principals::without_principals(&saved.configs);
-        // The original may still be delivering the same records.
-        if self.options.topic.is_some() && schedule_target(&configs).is_some() {
+        // The original may still be delivering the same records, unless their target is restored too.
+        if self.options.topic.as_ref() == Some(&saved.name) && schedule_target(&configs).is_some() {
             configs.insert(TopicSetting::SCHEDULE_PAUSED.name.into(), "true".into());
         }
         if self.cx.services.tiering.store().is_none() {

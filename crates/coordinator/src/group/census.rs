@@ -79,6 +79,8 @@ pub struct ChosenGroup {
     pub state: &'static str,
     pub members: usize,
     pub max_poll_interval: Duration,
+    /// The time at which its last member left, if it has not committed since.
+    pub left_at: Option<Wall>,
     pub offsets: usize,
     topics: usize,
     /// Its lag is reported by partition.
@@ -187,6 +189,8 @@ impl GroupCensus {
             state: usage.group.state(),
             members: usage.group.member_count(),
             max_poll_interval: usage.group.max_poll_interval(),
+            left_at: (usage.group.member_count() == 0 && usage.used_at > usage.commits.last)
+                .then_some(usage.used_at),
             offsets: usage.offsets,
             topics: usage.topics,
             has_partitions: true,

@@ -85,10 +85,10 @@ fn settings_are_filtered_and_edited_in_place() {
     browser.choose("Edit");
     browser.press(&format!("3h{ENTER}"));
     site.confirm("Done");
-    site.await_row("delete.retention.ms", &[("Value", "3 hours"), ("Default", "1 day")]);
+    site.await_row("delete.retention.ms", &[("Value", "3 hours"), ("Default", "7 days")]);
     browser.choose("Reset");
     site.confirm("Done");
-    site.await_row("delete.retention.ms", &[("Value", "1 day"), ("Source", "default")]);
+    site.await_row("delete.retention.ms", &[("Value", "7 days"), ("Source", "default")]);
     browser.choose("Partitions");
     site.change("Add partitions", &[("New partition count", "4")]);
     site.await_row("3", &[("Leader", "1")]);

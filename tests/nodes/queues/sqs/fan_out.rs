@@ -109,7 +109,10 @@ fn a_removed_group_hands_nothing_to_the_others() {
     videos.call("SetQueueAttributes", json!({"Attributes": {"MaximumMessageSize": "2048"}}));
     send(&encoders, "own");
     let plan = user.drave("queue remove-group videos encoders").failed();
-    assert!(plan.contains("gives up 1 unsettled job") && plan.contains("poll the name videos"), "{plan}");
+    assert!(
+        plan.contains("gives up at most 1 unsettled job") && plan.contains("poll the name videos"),
+        "{plan}"
+    );
     user.drave("queue remove-group videos encoders --yes").ok();
     user.refused("queue remove-group videos archivers --yes", "the last one");
     send(&videos, "clip");

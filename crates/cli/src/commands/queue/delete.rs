@@ -8,6 +8,10 @@ use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use client::{ClientError, ClusterClient, QueueInventory, QueueRemoval, redrive_group_name};
 use common::problems::shell_word;
+use common::types::ErrorCode::{
+    ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed,
+};
+use std::io;
 
 pub(super) async fn delete(
     cluster: &mut ClusterClient,
@@ -28,6 +32,7 @@ pub(super) async fn delete(
     let topics = deleted.iter().filter(|part| part.kind != PartKind::Group).map(|part| part.name.clone());
     let topics = Vec::from_iter(topics);
     screen.show(plan(&removal, &parts))?;
+    warn_of_gap(&inventory, screen)?;
     if let Some(topic) = inventory.replaced_dead_letter_topic(queue) {
         screen.warn(format!(
             "topic {topic} stays, because the queue does not use it now. If you no longer need its records, \
@@ -81,18 +86,34 @@ pub(super) async fn deleted_redrive_group(
     Ok((exists && removal.group.other_use.is_none()).then_some(name))
 }
 
-/// Fails if something else uses the queue, or if that cannot be ruled out.
+/// It may lack only what the user may not describe.
+pub(super) async fn inventory_for_deletion(
+    cluster: &mut ClusterClient,
+    queue: &str,
+) -> Result<QueueInventory, CommandError> {
+    let mut inventory = inventory_with(cluster, queue).await?;
+    let is_denial = |gap: &ClientError| {
+        matches!(
+            gap.code(),
+            Some(ClusterAuthorizationFailed | TopicAuthorizationFailed | GroupAuthorizationFailed)
+        )
+    };
+    inventory.gap.take_if(|gap| !is_denial(gap)).map_or(Ok(()), Err)?;
+    Ok(inventory)
+}
+
+pub(super) fn warn_of_gap(inventory: &QueueInventory, screen: &mut Screen) -> io::Result<()> {
+    let warning = "warning: topics and groups that you may not describe were not checked for other uses";
+    inventory.gap.iter().try_for_each(|_| screen.warn(warning.into()))
+}
+
+/// Fails if something else uses the queue.
 async fn prepare(
     cluster: &mut ClusterClient,
     queue: &str,
 ) -> Result<(QueueInventory, QueueRemoval), CommandError> {
     let refused = |why: String| Err(CommandError::Refused(format!("queue {queue} was not deleted: {why}")));
-    let mut inventory = inventory_with(cluster, queue, false).await?;
-    if let Some(gap) = inventory.gap.take() {
-        let advice = "to rule out other uses of the queue, this command requires DescribeConfigs on the cluster, on all \
-                      topics and on all groups; drave topic delete does not";
-        return Err(CommandError::from(gap).with_advice(advice.into()));
-    }
+    let inventory = inventory_for_deletion(cluster, queue).await?;
     if let Some(why) = objection(&inventory, queue) {
         return refused(why);
     }

@@ -1,7 +1,7 @@
 //! `drave queue remove-group`
 
-use super::delete::deleted_redrive_group;
-use super::show::{PartKind, inventory_with, rows};
+use super::delete::{deleted_redrive_group, inventory_for_deletion, warn_of_gap};
+use super::show::{PartKind, rows};
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
 use client::{ClusterClient, QueueInventory, QueueRemoval};
@@ -15,13 +15,14 @@ pub(super) async fn remove_group(
     (queue, group): (&str, &str),
     yes: bool,
 ) -> Result<(), CommandError> {
-    let inventory = inventory_with(cluster, queue, true).await?;
+    let inventory = inventory_for_deletion(cluster, queue).await?;
     let removal = prepare(cluster, &inventory, queue, group).await?;
     let parts = rows(cluster, &inventory, queue).await?;
     let lag =
         parts.iter().find(|part| part.kind == PartKind::Group && part.name == group).and_then(|it| it.jobs);
     let consequences = consequences(&inventory, &removal, queue, lag);
     consequences.iter().try_for_each(|line| screen.tell(line.clone()))?;
+    warn_of_gap(&inventory, screen)?;
     screen.bind_consent([format!("the removal of group {group} from {queue}")].into())?;
     screen.confirm(&format!("Remove group {group} from queue {queue}?"), yes)?;
     let advice = format!("the queue may no longer list the group: check with drave queue show {queue}");
@@ -53,10 +54,7 @@ async fn prepare(
             "group {group} is the last one of queue {queue}: add another one first, or run drave queue delete {queue}"
         )));
     }
-    let mut removal = QueueRemoval::prepare(cluster, inventory, queue, group).await?;
-    if inventory.gap.is_some() && removal.group.other_use.is_none() {
-        removal.group.other_use = Some("a topic that you may not describe could use it".into());
-    }
+    let removal = QueueRemoval::prepare(cluster, inventory, queue, group).await?;
     let has_members = cluster.share_group(group).await?.is_some_and(|found| !found.members.is_empty());
     if has_members && removal.group.other_use.is_none() {
         return Err(CommandError::Refused(format!("group {group} still has workers: stop them first")));
@@ -71,7 +69,8 @@ fn consequences(
     lag: Option<i64>,
 ) -> Vec<String> {
     let group = removal.group.name.as_str();
-    let jobs = lag.map_or("its unsettled jobs".into(), |lag| counted(lag, "unsettled job"));
+    let jobs =
+        lag.map_or("its unsettled jobs".into(), |lag| format!("at most {}", counted(lag, "unsettled job")));
     let mut lines = vec![format!(
         "Group {group} gives up {jobs}. Jobs that were sent to it alone, also delayed ones, reach no other group."
     )];

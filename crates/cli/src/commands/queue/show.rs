@@ -45,7 +45,7 @@ pub(super) async fn show(
     screen: &mut Screen,
     queue: &str,
 ) -> Result<(), CommandError> {
-    let inventory = inventory_with(cluster, queue, true).await?;
+    let inventory = inventory_with(cluster, queue).await?;
     let mut table = Table::new(&["part", "name", "jobs", "details"]);
     for PartRow { kind, name, jobs, details } in rows(cluster, &inventory, queue).await? {
         table.push([kind.name().into(), name.into(), jobs.into(), details.join(", ").into()]);
@@ -61,11 +61,10 @@ pub(super) async fn show(
 pub(super) async fn inventory_with(
     cluster: &mut ClusterClient,
     queue: &str,
-    allows_gaps: bool,
 ) -> Result<QueueInventory, CommandError> {
     // This request has the error for a topic that is missing or forbidden.
     cluster.configs(ConfigOwner::Topic, &[queue.to_owned()]).await?;
-    let inventory = QueueInventory::read(&mut cluster.optional_if(allows_gaps)).await?;
+    let inventory = QueueInventory::read(&mut cluster.optional()).await?;
     if inventory.groups_of(queue).is_empty() {
         return Err(CommandError::NotFound(format!(
             "topic {queue} is not a queue: drave queue list shows the queues"

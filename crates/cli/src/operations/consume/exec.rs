@@ -18,7 +18,7 @@ use futures_util::future::join_all;
 use std::cell::Cell;
 use std::pin::pin;
 use std::process::ExitStatus;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The state that the workers of one command share.
 struct JobPool<'a> {
@@ -30,6 +30,7 @@ struct JobPool<'a> {
     left: Cell<u64>,
     running: Cell<usize>,
     is_stopping: Cell<bool>,
+    has_outage: Cell<bool>,
 }
 
 struct JobWorker<'a> {
@@ -48,8 +49,9 @@ pub(crate) async fn run_jobs(
     if let Some(decoder) = selection.decoder {
         decoder.check_registry(cluster).await?;
     }
-    let (left, (running, is_stopping)) = (Cell::new(selection.count.unwrap_or(u64::MAX)), Default::default());
-    let pool = JobPool { selection, program, format, left, running, is_stopping };
+    let (left, (running, is_stopping, has_outage)) =
+        (Cell::new(selection.count.unwrap_or(u64::MAX)), Default::default());
+    let pool = JobPool { selection, program, format, left, running, is_stopping, has_outage };
     let member = || ShareMembership::new(selection.group, selection.topics);
     let workers =
         (0..parallel).map(|_| JobWorker { pool: &pool, cluster: cluster.fork(), member: member() }.run());
@@ -84,7 +86,7 @@ impl JobWorker<'_> {
         let (JobPool { selection, left, is_stopping, .. }, mut quiet_since) = (self.pool, Instant::now());
         while !is_stopping.get() && left.get() > 0 {
             left.update(|left| left - 1);
-            let mut received = self.cluster.receive(&mut self.member, 1, WAIT).await?;
+            let mut received = self.receive().await?;
             let is_quiet = received.ranges.is_empty() && self.member.has_partitions();
             if received.iter_mut().next().is_none() {
                 left.update(|left| left + 1);
@@ -97,6 +99,24 @@ impl JobWorker<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Outlasts an outage of the cluster.
+    async fn receive(&mut self) -> Result<SharedRecords, CommandError> {
+        loop {
+            match self.cluster.receive(&mut self.member, 1, WAIT).await {
+                Err(error) if (error.is_outage() || error.is_transient()) && !self.pool.is_stopping.get() => {
+                    if !self.pool.has_outage.replace(true) {
+                        warn(&format!("{error}; retrying"));
+                    }
+                    sleep(WAIT).await;
+                }
+                outcome => {
+                    self.pool.has_outage.set(false);
+                    return Ok(outcome?);
+                }
+            }
+        }
     }
 
     async fn process(&mut self, mut received: SharedRecords) -> Result<(), CommandError> {

@@ -14,16 +14,17 @@ use crate::terminal::output::warn;
 use crate::terminal::record_lines::{InputRecord, LineFormat};
 use crate::terminal::screen::Screen;
 use bytes::Bytes;
-use client::{ClientError, ClusterClient, NamedPartition, partition_of};
+use client::{ClientError, ClusterClient, NamedPartition, OffsetAt, partition_of};
 use common::retries::RetryBackoff;
 use common::seam::Clock;
 use common::types::{ErrorCode, counted};
 use std::collections::BTreeMap;
 use std::io::Read;
+use std::slice::from_ref;
 use std::time::Duration;
 use storage::batch::BatchBuilder;
 use storage::compress::{Codec, Compression};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use transport::wire::queues::{QUEUE_FULL, SCHEDULE_FULL};
 
 /// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
@@ -33,6 +34,33 @@ const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
 /// A full queue or schedule has the error code of missing replicas, the only one after which all producers retry.
 fn is_full(error: &ClientError) -> bool {
     matches!(error, ClientError::Refused { why, .. } if [QUEUE_FULL, SCHEDULE_FULL].iter().any(|full| why.starts_with(full)))
+}
+
+/// Outlasts restarts and elections. A batch that met a closed connection could not be repeated safely.
+async fn serving_leader(cluster: &mut ClusterClient, place: &NamedPartition) -> Result<i32, ClientError> {
+    let mut has_told = false;
+    loop {
+        let probe = async {
+            let mut leaders = vec![];
+            for topic in cluster.topics(from_ref(&place.0)).await? {
+                leaders = topic.leaders()?;
+            }
+            leaders.retain(|(partition, _)| partition == place);
+            cluster
+                .offsets(&leaders, OffsetAt::End)
+                .await
+                .map(|_| leaders.pop().map_or(-1, |(_, leader)| leader))
+        };
+        match probe.await {
+            Err(error) if error.is_outage() || error.is_transient() => {
+                if !std::mem::replace(&mut has_told, true) {
+                    warn(&format!("{error}; waiting for the queue's leader"));
+                }
+                sleep(Duration::from_secs(1)).await;
+            }
+            outcome => return outcome,
+        }
+    }
 }
 
 pub(crate) struct LineProducer<'a> {
@@ -320,11 +348,11 @@ impl<'a> LineProducer<'a> {
 
     async fn append(&mut self, at: usize, records: &[&(u64, InputRecord)]) -> Result<(), CommandError> {
         let batch = self.encode(records)?;
-        let (place, leader) = &self.leaders[at];
+        let (place, mut leader) = self.leaders[at].clone();
         let begun = Instant::now();
         let backoff = RetryBackoff::between(Duration::from_millis(200), Duration::from_millis(500));
         while !self.stop.is_received() {
-            let outcome = self.stop.finish(self.cluster.produce(place, *leader, batch.clone())).await;
+            let outcome = self.stop.finish(self.cluster.produce(&place, leader, batch.clone())).await;
             let Some(outcome) = outcome else {
                 self.written.is_in_doubt = true;
                 break;
@@ -348,6 +376,13 @@ impl<'a> LineProducer<'a> {
                         warn(&format!("{error}; {action}"));
                     }
                     self.stop.cancel(backoff.wait()).await;
+                    if has_no_limit {
+                        leader = self
+                            .stop
+                            .cancel(serving_leader(self.cluster, &place))
+                            .await
+                            .unwrap_or(Ok(leader))?;
+                    }
                 }
                 Some(ErrorCode::MessageTooLarge) => {
                     return Err(CommandError::Refused(format!("line {}: too long: {error}", records[0].0)));

@@ -60,7 +60,8 @@ impl JobProgram {
         });
         match finished.await {
             Ok(status) if status.code().is_some_and(|code| NOT_STARTED.contains(&code)) => {
-                Err(not_started(&status.to_string()))
+                let ConsumedRecord { topic, partition, offset, .. } = record;
+                Err(not_started(&format!("{status} for job {topic}:{partition}:{offset}")))
             }
             status => status.map_err(|error| not_started(&error.to_string())),
         }
