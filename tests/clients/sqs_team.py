@@ -63,6 +63,6 @@ assert {"shop-jobs", "delay.sqs.shop-jobs", "dlq.sqs.shop-jobs"} <= set(drave("t
 
 # A schedule that is no part of a queue still depends on its creator, and the deletion of the ACL says so.
 app.drave("topic create shop-later --config drave.schedule.target=shop-mails")
-revocation = [HOME / "drave", *"acl delete User:app --operation all --topic shop- --prefix".split()]
+revocation = [HOME / "drave", "acl", "delete", "User:app", "--operation", "all", "--topic", "shop-", "--prefix"]
 assert "schedule shop-later stops" in subprocess.run(revocation, capture_output=True, text=True, check=True).stderr
 print("ok")

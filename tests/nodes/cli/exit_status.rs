@@ -36,6 +36,7 @@ const REMOTE: &[(&str, i32)] = &[
     ("drave queue create mails --group mailers", 0),
     ("drave queue list", 0),
     ("drave queue show mails", 0),
+    ("drave queue remove-group mails mailers --yes", 1),
     ("drave queue delete mails --yes", 0),
     ("drave group seek readers --topic orders --to end --yes", 0),
     ("drave group seek workers --topic orders --to start --yes", 0),

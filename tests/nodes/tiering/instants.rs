@@ -10,6 +10,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 const BACKUPS: usize = 50;
+/// The length of a fault, not a wait for a condition.
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// One fault, from which the cluster recovers.
 fn disturb(cluster: &mut Cluster, user: &User, turn: i32) {
@@ -25,7 +27,7 @@ fn disturb(cluster: &mut Cluster, user: &User, turn: i32) {
         }
         2 => {
             node.pause();
-            std::thread::sleep(Duration::from_secs(2));
+            std::thread::sleep(PAUSE);
             node.resume();
         }
         _ => _ = user.drave("partition elect --yes"),

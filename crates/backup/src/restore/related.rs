@@ -8,7 +8,7 @@ use metadata::image::ConfigResource;
 use metadata::principals::copy_target;
 use std::collections::BTreeSet;
 
-/// Those that are restored with a topic, because the cluster lacks it and them, or an earlier run has begun them.
+/// The parts that a restore of this topic adds: the cluster lacks it and them, or an earlier run has begun them.
 pub(super) fn missing_parts(backup: &ClusterBackup, name: &str, image: &MetadataImage) -> BTreeSet<Uuid> {
     let is_missing = |(id, saved): &(&Uuid, &TopicBackup)| {
         let found = image.topics.by_name(&saved.name);
