@@ -34,6 +34,8 @@ use transport::wire::{ClientInfo, RequestFrame};
 
 /// A refused node asks again within this time, or it has stopped.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(5);
+/// A new node learns of the active controller within this time, if there is one.
+const FETCH_TIME: Duration = Duration::from_secs(5);
 /// Any user can claim many node ids. Further refusals count as one for each principal and address.
 const MAX_REFUSALS: usize = 256;
 /// Begins the body of a refusal. It is no valid varint, so that no release takes it for another response.
@@ -279,7 +281,12 @@ impl NodeAccess {
     pub(super) fn log_own_refusal(&self, by: BrokerId, refusal: &NodeRefusal) {
         let active = |it: &Authorizer| MemberAddress::node_of(it.status.borrow().leader_address()?);
         let active = self.0.authorizer.get().and_then(active);
-        if active.is_some_and(|active| active != by) || !self.0.own_refusal_warning.lock().admit(self.now()) {
+        // Until a replaced voter has the metadata, it refuses even itself.
+        let is_premature = active.is_none() && self.0.origin.get_or_init(Instant::now).elapsed() < FETCH_TIME;
+        if is_premature
+            || active.is_some_and(|active| active != by)
+            || !self.0.own_refusal_warning.lock().admit(self.now())
+        {
             return;
         }
         // Without a quorum no ACL can be added.

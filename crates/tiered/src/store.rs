@@ -139,7 +139,11 @@ impl RemoteStore {
     }
 
     pub fn is_backup_running(&self, number: u64) -> bool {
-        self.catalog().is_some_and(|catalog| catalog.is_running(number))
+        self.running_backup() == Some(number)
+    }
+
+    pub fn running_backup(&self) -> Option<u64> {
+        Some(self.catalog()?.running?.number)
     }
 
     /// The objects of another cluster with the same URL. They are only read.

@@ -35,7 +35,8 @@ pub(crate) fn problems(services: &Services) -> Vec<Problem> {
         });
         warning(&group.group, topics)
     };
-    groups.iter().filter(|group| !group.overdue.is_empty()).filter_map(problem).collect()
+    let is_suspect = |group: &&GroupLag| !group.overdue.is_empty() || group.stuck().next().is_some();
+    groups.iter().filter(is_suspect).filter_map(problem).collect()
 }
 
 /// Fills [`GroupLag::overdue`]. A group keeps the offsets of topics that it has left, and one without members may be a

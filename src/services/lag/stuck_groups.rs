@@ -74,8 +74,9 @@ impl LagPass<'_> {
             || self.lag.members > 0 && self.now.since(written) < OVERDUE;
         let attended = same.attended + if is_attended { self.elapsed } else { Duration::ZERO };
         let poll_interval = same.poll_interval.max(self.lag.max_poll_interval).max(MIN_POLL_INTERVAL);
-        let reads_other_topics = self.lag.members > 0 && !is_attended;
-        let departures = if reads_other_topics { 0 } else { same.departures + u32::from(has_left) };
+        // During a rebalance, members have no subscriptions yet.
+        let reads_other_topics = self.lag.state == "Stable" && self.lag.members > 0 && !is_attended;
+        let departures = (same.departures + u32::from(has_left)).saturating_sub(reads_other_topics.into());
         // A consumer that hangs leaves its group at the end of the poll interval, and one that crashes is rarely seen.
         let has_given_up =
             departures >= MIN_DEPARTURES || departures > 0 && attended + OVERDUE >= poll_interval;
@@ -119,7 +120,7 @@ mod tests {
     use super::*;
 
     /// Each minute is a letter. `+`: the group commits progress; `-`: it has members; `.`: it has none; `i`: it has
-    /// members, but no unread record; `x`: its last member has just left.
+    /// members, but no unread record; `x`: its last member has just left; `r`: it rebalances; `o`: it reads other topics.
     fn summary(minutes: &str, max_poll_minutes: u64) -> Option<String> {
         let (mut lag, mut committed) = (GroupLag::default(), 500);
         for (minute, letter) in (10..).zip(minutes.chars()) {
@@ -130,6 +131,7 @@ mod tests {
             let last = std::mem::replace(&mut lag, GroupLag::new("shop".into(), "Stable", vec![partition]));
             (lag.members, lag.max_poll_interval) =
                 (usize::from(!".x".contains(letter)), Duration::from_mins(max_poll_minutes));
+            lag.state = if letter == 'r' { "PreparingRebalance" } else { "Stable" };
             lag.left_at = if letter == 'x' { Some(Wall::from_unix_ms(minute)) } else { last.left_at };
             lag.overdue.extend("+-".contains(letter).then(|| "orders".to_owned()));
             let pass = LagPass {
@@ -149,7 +151,7 @@ mod tests {
         assert!(summary("-.-.-.-.-.-.-", 5).is_some(), "it crashes at the record, and starts again");
         assert!(summary("--------+-+------", 0).is_some(), "it was stuck before");
         assert!(summary("-----x...", 5).is_some(), "it hangs, and has left its group");
-        assert!(summary("-xxxxxxx", 5).is_some(), "it crashes within seconds");
+        assert!(summary("-xrxrxrx", 5).is_some(), "it crashes within seconds");
     }
 
     #[test]
@@ -162,6 +164,7 @@ mod tests {
             ("--x.........", 5),
             ("----------x.........", 30),
             ("-xxx", 5),
+            ("-xoxoxoxoxox", 5),
             ("--------+", 5),
             ("----------+----------+----------", 5),
         ] {

@@ -6,7 +6,7 @@ use crate::fixtures::settings::ACLS;
 use crate::fixtures::transaction_requests::Producer;
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{BROKER, Cluster};
 use crate::support::wire::Wire;
 
 #[test]
@@ -74,14 +74,14 @@ fn protected_records_are_not_restored_into_an_open_cluster() {
 /// number of the first one, and a new node.
 fn after_a_backup_without_its_instant(url: &str, interval: &str) -> (String, Broker) {
     let own = [&settings(url, "")[..], &[("drave.backup.interval.ms", interval)]].concat();
-    let mut cluster = Cluster::steady(2, &own);
+    let mut cluster = Cluster::steady(1, &own);
     let (address, user) = (cluster.node(1).address(), User::of(&cluster.node(1).address()));
-    for (topic, node) in [("orders", 1), ("offline", 2)] {
-        place(&address, topic, &[node], &[]);
-    }
+    place(&address, "orders", &[1], &[]);
     let mut wire = Wire::connect(&address);
     let mut producer = Producer::start(&mut wire, "shop");
     assert_eq!([producer.produce(12, "orders", 0), producer.end(5, true)], [0; 2]);
+    // The coordinator stays on node 1.
+    place(&address, "offline", &[cluster.join(BROKER)], &[]);
     let whole = back_up(&user);
     assert_eq!([producer.produce(12, "orders", 0), producer.end(5, true)], [0; 2]);
     assert!(cluster.node(2).terminate().success());

@@ -52,7 +52,8 @@ fn backups_during_restarts_elections_kills_and_pauses_have_whole_transactions() 
     let mut cluster =
         Cluster::start(3, &[&settings(&url, "")[..], &[MANUAL_BACKUPS], &DEFAULT_DURABILITY].concat());
     let user = User::of(&cluster.bootstrap());
-    user.drave("topic create orders --partitions 3 --config cleanup.policy=compact").ok();
+    user.drave("topic create orders --partitions 3 --config cleanup.policy=compact --config segment.ms=2000")
+        .ok();
     user.drave("queue create jobs --group shippers --partitions 3").ok();
     let shop =
         Running::start(client_command("shop.py").arg(&user.address), &user.home.path().join("shop.log"));

@@ -136,7 +136,12 @@ impl BackupArgs {
                 let report = run_job(cluster, screen, BackupOperation::Create).await?;
                 let table = backup_table(&report, screen);
                 show(screen, &report, table)?;
-                check(screen, &report, "the backup is incomplete")
+                let is_complete = report.backups.iter().any(|backup| backup.is_complete);
+                check(
+                    screen,
+                    &report,
+                    if is_complete { "the backup is not of one instant" } else { "the backup is incomplete" },
+                )
             }
             BackupAction::Verify { from, backup, all, deep } => {
                 verify(cluster, screen, BackupVerifyOptions { from, backup, is_deep: deep, is_all: all })

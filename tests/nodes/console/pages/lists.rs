@@ -104,7 +104,9 @@ fn queues_show_their_work_and_schedules_their_due_times() {
     let mut site = Site::open();
     let (topic, address) = (site.wire().create_topic("jobs", 1), site.cluster.node(1).address());
     site.drave("topic create dlq.jobs --config errors.deadletterqueue.group.enable=true");
-    site.drave("config set group workers errors.deadletterqueue.topic.name=dlq.jobs drave.share.backoff.ms=0");
+    site.drave(
+        "config set group workers errors.deadletterqueue.topic.name=dlq.jobs drave.share.backoff.ms=0",
+    );
     site.drave("topic create later --config drave.schedule.target=orders");
     site.user.drave("produce later --header drave.deliver.at=2099-06-15T12:00:00Z", "call", true);
     site.user.drave("produce jobs --batch-records 1", &format!("{}\n", "x".repeat(900)).repeat(5), true);

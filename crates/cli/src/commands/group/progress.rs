@@ -136,7 +136,7 @@ fn read(group: &ConsumerGroup) -> Option<f64> {
         let records = (group.committed.get(place)? - earlier.offset).max(0);
         Some(records as f64 * 1e3 / earlier.age_ms.max(1) as f64)
     });
-    (!group.earlier.is_empty()).then(|| rates.sum())
+    (!group.earlier.is_empty()).then(|| rates.fold(0.0, |sum, rate| sum + rate))
 }
 
 impl GroupProgress {

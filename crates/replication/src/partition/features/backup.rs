@@ -30,7 +30,9 @@ pub(super) struct BackupState {
     pinned: Option<PinnedLog>,
     /// The cleaner has spoilt an upload for this backup.
     disturbed: Option<u64>,
-    cut: Option<CleanerLimit>,
+    limit: Option<CleanerLimit>,
+    /// As of the cleaner's last look at the log.
+    last_stable: Offset,
     erasure: Option<CompactionGoal>,
 }
 
@@ -44,11 +46,10 @@ struct CompactionGoal {
     since: Instant,
 }
 
-/// The last stable offset at the instant of a backup. Compaction stays below it.
+/// The last stable offset at the instant of a backup, or an earlier one. Compaction stays below it.
 #[derive(Clone, Copy, Debug)]
 struct CleanerLimit {
     number: u64,
-    epoch: LeaderEpoch,
     stable_end: Offset,
     since: Instant,
 }
@@ -118,17 +119,22 @@ impl<'a> ReplicaBackup<'a> {
     }
 
     /// The caller holds the replica's lock, so that no record is appended meanwhile.
-    pub fn cut(&self, number: u64, epoch: LeaderEpoch, stable_end: Offset) {
-        self.state.lock().cut = Some(CleanerLimit { number, epoch, stable_end, since: Instant::now() });
+    pub fn cut(&self, number: u64, stable_end: Offset) {
+        self.state.lock().limit = Some(CleanerLimit { number, stable_end, since: Instant::now() });
     }
 
-    /// The offset from which no record may replace an earlier one while the backup runs.
+    /// The offset from which no record may replace an earlier one while a backup runs. A follower does not know the
+    /// cut, but may have to finish the upload, so it keeps to an offset from before that backup.
     pub(crate) fn cleaner_limit(&self) -> Option<Offset> {
-        let cut = self.state.lock().cut?;
-        let is_valid = cut.epoch == self.replica.published.current().leader_epoch
-            && cut.since.elapsed() < MAX_RESERVATION
-            && self.is_running(cut.number);
-        is_valid.then_some(cut.stable_end)
+        // In this order, the offset precedes the cut of any backup that is not running yet.
+        let last_stable = self.replica.published.current().last_stable;
+        let (running, mut state) = (self.tier.log.store.running_backup(), self.state.lock());
+        let stable_end = std::mem::replace(&mut state.last_stable, last_stable);
+        let number = running.filter(|_| self.replica.settings.load().backup_copy != BackupCopy::Discarded)?;
+        state.limit.take_if(|limit| limit.number != number);
+        let limit =
+            state.limit.get_or_insert_with(|| CleanerLimit { number, stable_end, since: Instant::now() });
+        (limit.since.elapsed() < MAX_RESERVATION).then_some(limit.stable_end)
     }
 
     /// Makes a round of compaction due if the topic has a new erasure. Returns whether it has one.

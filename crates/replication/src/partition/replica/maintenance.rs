@@ -389,7 +389,7 @@ impl Replica {
             return Err(ErrorCode::OperationNotAttempted);
         }
         let cut = LogCut::at(inner.log.log_end_offset(), inner.log.producers());
-        backup.cut(number, epoch, cut.stable_end());
+        backup.cut(number, cut.stable_end());
         Ok(LeaderCut { last_epoch: inner.log.epochs().epoch_at(cut.end - 1), cut })
     }
 
