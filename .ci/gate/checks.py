@@ -41,9 +41,17 @@ def data_check(number: int, release: str) -> Check:
     return Check("upgrade", f"data-of-{release}", ("released data", "Python clients"), join(command))
 
 
+# Each has its step in the changelog's "Upgrading to".
+REMOVED_INTERFACES = ["topic key drave.queue.recipients.enable"]
+
+
 def interface_check(release: str) -> Check:
     command = ["python3", f"{SHARED}/released/interfaces.py", released_binary(release), str(DRAVE), "18005"]
-    return Check("upgrade", f"interfaces-of-{release}", ("released data",), join(command))
+    removed = quote("\n".join(REMOVED_INTERFACES))
+    # The output has a line for each loss, and then a summary.
+    script = f"""said=$({join(command)} || true); echo "$said"; grep -q ' compared, ' <<<"$said"
+        test "$(sed '$d' <<<"$said")" = {removed}"""
+    return Check("upgrade", f"interfaces-of-{release}", ("released data",), script)
 
 
 RELEASED = [*(data_check(number, release) for number, release in enumerate(RELEASES)), interface_check(RELEASES[-1])]

@@ -30,8 +30,8 @@ use storage::disk::fault::Rng;
 
 /// Each round consists of two transitions. A promotion follows the last one.
 const ROUNDS: usize = 2;
-/// Times in ms.
-const TIMEOUT: u64 = 60_000;
+/// Times in ms. This one exceeds the 60 s for which a transition awaits a source broker that has lost power.
+const TIMEOUT: u64 = 150_000;
 const LOOK_INTERVAL: u64 = 500;
 /// The time in which all nodes apply a change, ms.
 const PROPAGATION: u64 = 50;
