@@ -255,7 +255,11 @@ fn broker_setting(name: &str, value: Option<&str>) -> Option<(Verdict, String)> 
         .and_then(|rest| rest.split_once('.'))
         .map_or(name, |(_, base)| base);
     let key = keys::find(Scope::Broker, keys::without_mechanism(base));
-    if NODE_PREFIXES.iter().any(|prefix| base.starts_with(prefix))
+    // Drave has one copy on one node anyway. On several, this value would replace a safer default.
+    let is_one_copy = value == Some("1")
+        && ["replication.factor", "min.isr", "min.insync.replicas"].iter().any(|end| base.ends_with(end));
+    if is_one_copy
+        || NODE_PREFIXES.iter().any(|prefix| base.starts_with(prefix))
         || key.is_some_and(|key| value.is_some() && key.default == value)
     {
         return None;
@@ -302,6 +306,9 @@ mod tests {
     fn broker_settings_are_judged_by_their_effect_here() {
         for (key, value, verdict) in [
             ("node.id", "3", None),
+            ("min.insync.replicas", "1", None),
+            ("default.replication.factor", "1", None),
+            ("default.replication.factor", "5", Some(NotMirrored)),
             ("log.retention.ms", "5000", Some(NotMirrored)),
             ("config.providers.dir.param.allowed.paths", "/etc", Some(NotMirrored)),
             ("background.threads", "3", Some(NoEffect)),
