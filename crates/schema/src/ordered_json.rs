@@ -37,7 +37,7 @@ impl OrderedJson {
     /// `serde_json` limits the depth.
     pub fn parse(text: &str) -> SchemaResult<OrderedJson> {
         let mut from = serde_json::Deserializer::from_str(text);
-        let json = Builder(TOKEN.find_iter(text)).deserialize(&mut from);
+        let json = Builder { tokens: TOKEN.find_iter(text), integers: 0 }.deserialize(&mut from);
         json.and_then(|json| from.end().map(|()| json))
             .map_err(|error| invalid(format!("malformed JSON: {error}")))
     }
@@ -161,15 +161,23 @@ impl Serialize for OrderedJson {
 }
 
 /// Follows the deserializer through the text, because that passes on only the rounded value of a number.
-struct Builder<'a>(Matches<'static, 'a>);
+struct Builder<'a> {
+    tokens: Matches<'static, 'a>,
+    /// The integers since the last other number. They are exact, so their text is not looked for.
+    integers: usize,
+}
 
 impl Builder<'_> {
     fn number(&mut self, rounded: Value) -> OrderedJson {
-        let written =
-            self.0.find(|token| !token.as_str().starts_with('"')).map_or("", |token| token.as_str());
-        let is_exact = !rounded.is_f64()
-            || written.contains(['.', 'e', 'E'])
-                && Decimal::parse(written) == Decimal::parse(&rounded.to_string());
+        if !rounded.is_f64() {
+            self.integers += 1;
+            return OrderedJson::Scalar(rounded);
+        }
+        let mut numbers =
+            self.tokens.by_ref().map(|token| token.as_str()).filter(|token| !token.starts_with('"'));
+        let written = numbers.nth(std::mem::take(&mut self.integers)).unwrap_or_default();
+        let is_exact = written.contains(['.', 'e', 'E'])
+            && Decimal::parse(written) == Decimal::parse(&rounded.to_string());
         match (!is_exact).then(|| RawValue::from_string(written.into())) {
             Some(Ok(written)) => OrderedJson::LongNumber { written, rounded },
             _ => OrderedJson::Scalar(rounded),

@@ -9,6 +9,7 @@ use crate::{SchemaError, SchemaImports, SchemaResult, SchemaSource, SchemaType, 
 use md5::{Digest, Md5};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hasher};
 use std::sync::OnceLock;
 
 pub struct ParsedSchema {
@@ -108,6 +109,13 @@ impl ParsedSchema {
     /// Whether `stored` is the copy of a release up to 0.4.0, which rounded numbers and dropped some options.
     pub(crate) fn matches_lossy_copy(&self, stored: &ParsedSchema) -> bool {
         self.identity(true) == stored.identity(false)
+    }
+
+    /// Schemas whose hashes differ do not match.
+    pub(crate) fn identity_hash(&self, is_lossy: bool) -> u32 {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(self.identity(is_lossy).as_bytes());
+        hasher.finish() as u32
     }
 
     fn identity(&self, is_lossy: bool) -> &str {

@@ -39,6 +39,19 @@ struct Encoder<'a> {
     /// Two branches that a value fits. It counts only if the enclosing unions keep their branches.
     ambiguity: Option<[&'a str; 2]>,
     change: Option<String>,
+    /// A branch has failed only because of the depth, so no other error is certain.
+    is_too_deep: bool,
+    open_unions: usize,
+    /// The outcomes of unions within unions. Each branch of the outer one can meet the same value again.
+    known_unions: BTreeMap<UnionKey, SchemaResult<EncodedUnion<'a>>>,
+}
+
+/// The addresses of a union and of its JSON, and the length of the path, which shows how the JSON was reached.
+type UnionKey = (usize, usize, usize);
+
+struct EncodedUnion<'a> {
+    bytes: Vec<u8>,
+    ambiguity: Option<[&'a str; 2]>,
 }
 
 impl AvroSchema {
@@ -89,11 +102,15 @@ impl AvroSchema {
             read_bytes: 0,
             ambiguity: None,
             change: None,
+            is_too_deep: false,
+            open_unions: 0,
+            known_unions: BTreeMap::new(),
         };
-        match exported.or(chosen).filter(|_| matches!(self.root, AvroType::Union(_))) {
-            Some(index) => encoder.known_branch(roots, index, json, MAX_VALUE_DEPTH - 1)?,
-            None => encoder.value(&self.root, json, MAX_VALUE_DEPTH)?,
-        }
+        let outcome = match exported.or(chosen).filter(|_| matches!(self.root, AvroType::Union(_))) {
+            Some(index) => encoder.known_branch(roots, index, json, MAX_VALUE_DEPTH - 1),
+            None => encoder.value(&self.root, json, MAX_VALUE_DEPTH),
+        };
+        outcome.map_err(|error| if encoder.is_too_deep { invalid(TOO_DEEP) } else { error })?;
         let ambiguity = encoder.ambiguity.map(|[first, second]| {
             format!(
                 "it is ambiguous, because both {first} and {second} of a union fit; name one, as in \
@@ -150,10 +167,10 @@ impl<'a> Encoder<'a> {
 
     fn value(&mut self, kind: &'a AvroType, json: &str, depth: usize) -> SchemaResult<()> {
         self.read_bytes += json.len().max(MIN_CHARGE) + self.path.0.len();
-        let depth = depth
-            .checked_sub(1)
-            .filter(|_| self.read_bytes < MAX_READ_BYTES)
-            .ok_or_else(|| invalid(TOO_DEEP))?;
+        let Some(depth) = depth.checked_sub(1).filter(|_| self.read_bytes < MAX_READ_BYTES) else {
+            self.is_too_deep = true;
+            return Err(invalid(TOO_DEEP));
+        };
         let logical = if let AvroType::Logical(logical, _) = kind { Some(*logical) } else { None };
         let name = self.schema.name_of(kind);
         match kind.stored() {
@@ -184,7 +201,7 @@ impl<'a> Encoder<'a> {
                     it.member(key, kind, value.get(), depth).map_err(|error| error.in_field(key))
                 })?
             }
-            AvroType::Union(branches) => self.union(branches, json, depth)?,
+            AvroType::Union(branches) => self.union_once(branches, json, depth)?,
             AvroType::Named(place) => self.named(&self.schema.named[*place].definition, name, json, depth)?,
         }
         Ok(())
@@ -233,6 +250,32 @@ impl<'a> Encoder<'a> {
             let inner = members.get(self.schema.name_of(&branches[index])).filter(|_| members.len() == 1);
             self.branch(branches, index, inner.ok_or(error)?.get(), depth)
         })
+    }
+
+    /// Like [`Encoder::union`], but tries the branches only once for each object or array.
+    fn union_once(&mut self, branches: &'a [AvroType], json: &str, depth: usize) -> SchemaResult<()> {
+        if !json.starts_with(['{', '[']) {
+            return self.union(branches, json, depth);
+        }
+        let key = (branches.as_ptr().addr(), json.as_ptr().addr(), self.path.0.len());
+        if let Some(known) = self.known_unions.get(&key) {
+            let known = known.as_ref().map_err(SchemaError::clone)?;
+            self.read_bytes += known.bytes.len();
+            self.out.extend(&known.bytes);
+            self.ambiguity = known.ambiguity.or(self.ambiguity);
+            return Ok(());
+        }
+        let (start, earlier) = (self.out.len(), self.ambiguity.take());
+        let has_choice = branches.iter().filter(|it| **it != AvroType::Null).count() > 1;
+        self.open_unions += usize::from(has_choice);
+        let outcome = self.union(branches, json, depth);
+        self.open_unions -= usize::from(has_choice);
+        if self.open_unions > 0 {
+            let encoded = || EncodedUnion { bytes: self.out[start..].to_vec(), ambiguity: self.ambiguity };
+            self.known_unions.insert(key, outcome.clone().map(|()| encoded()));
+        }
+        self.ambiguity = self.ambiguity.or(earlier);
+        outcome
     }
 
     /// Takes the branch that an export names, or that Avro's own JSON encoding, `{"branch": value}`, selects.

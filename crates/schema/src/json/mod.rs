@@ -2,6 +2,7 @@
 
 mod compatibility;
 mod containers;
+mod effort;
 mod patterns;
 mod shape;
 
@@ -154,6 +155,8 @@ impl JsonSchema {
     }
 
     pub fn into_encoder(mut self) -> SchemaResult<TypedEncoder> {
+        self.check_chains()?;
+        self.guard_alternatives();
         self.documents.iter_mut().for_each(|(_, document)| adapt_to_validator(document));
         let (mut compiler, mut compiled) = (boon::Compiler::new(), boon::Schemas::new());
         compiler.set_default_draft(boon::Draft::V7);

@@ -33,6 +33,7 @@ pub(crate) struct ProtobufSchema {
     linked: FileDescriptor,
     is_from_descriptor: bool,
     record_types: std::sync::OnceLock<Vec<prost_reflect::MessageDescriptor>>,
+    has_ambiguous_json: std::sync::OnceLock<bool>,
     /// Why it is acceptable only from another registry.
     pub flaw: Option<SchemaError>,
 }
@@ -88,6 +89,7 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
             linked,
             is_from_descriptor,
             record_types: Default::default(),
+            has_ambiguous_json: Default::default(),
             flaw: None,
         });
     }
@@ -101,7 +103,14 @@ fn add_file(pool: &mut DescriptorPool, name: &str, text: &str) -> SchemaResult<P
     let flaw = names::separate(&mut file, pool);
     pool.add_file_descriptor_proto(file).map_err(invalid)?;
     let linked = pool.get_file_by_name(name).ok_or_else(|| invalid("invalid file name"))?;
-    Ok(ProtobufSchema { written, linked, is_from_descriptor, record_types: Default::default(), flaw })
+    Ok(ProtobufSchema {
+        written,
+        linked,
+        is_from_descriptor,
+        record_types: Default::default(),
+        has_ambiguous_json: Default::default(),
+        flaw,
+    })
 }
 
 /// Each declared message then has the same position in the descriptor as in the text.

@@ -38,13 +38,37 @@ impl ProtobufSchema {
                 types.note(name);
             }
         });
-        // The JSON of well-known types and of conflicting names can stand for several values.
         let again =
-            OrderedJson::parse(&json).and_then(|it| from_json(&message.descriptor(), &it.into_value()));
-        if again.is_ok_and(|again| !is_same_message(&message, &again)) {
+            || OrderedJson::parse(&json).and_then(|it| from_json(&message.descriptor(), &it.into_value()));
+        if self.has_ambiguous_json() && again().is_ok_and(|again| !is_same_message(&message, &again)) {
             types.lacks("JSON cannot express one of its values");
         }
         Ok((json, types.types))
+    }
+
+    /// The JSON of well-known types, extensions and conflicting names can stand for several values.
+    fn has_ambiguous_json(&self) -> bool {
+        *self.has_ambiguous_json.get_or_init(|| {
+            let (mut open, mut seen) = (self.messages(), BTreeSet::new());
+            while let Some(message) = open.pop() {
+                if seen.insert(message.full_name().to_owned()) {
+                    if is_well_known(message.full_name()) || message.extension_ranges().len() > 0 {
+                        return true;
+                    }
+                    for field in message.fields() {
+                        let has_rival =
+                            message.get_field_by_json_name(field.name()).is_some_and(|it| it != field);
+                        match field.kind() {
+                            _ if has_rival || names::original(field.name()) != field.name() => return true,
+                            Kind::Enum(part) if is_well_known(part.full_name()) => return true,
+                            Kind::Message(part) => open.push(part),
+                            _ => {}
+                        }
+                    }
+                }
+            }
+            false
+        })
     }
 
     fn read(&self, mut input: &[u8]) -> SchemaResult<DynamicMessage> {
@@ -184,6 +208,10 @@ impl ProtobufSchema {
             Ok(EncodedValue { index, content: message.encode_to_vec(), ambiguity, change })
         }))
     }
+}
+
+fn is_well_known(name: &str) -> bool {
+    name.starts_with("google.protobuf.")
 }
 
 fn json_of(message: &DynamicMessage) -> SchemaResult<String> {

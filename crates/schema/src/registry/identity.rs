@@ -151,7 +151,7 @@ impl RegistryCall<'_> {
             stored.text == schema.source.text && schema.has_references_of(stored) && schema.could_be(stored)
         };
         let found = versions.iter().rfind(|it| has_text(self.state.source(**it))).copied();
-        found.or_else(|| self.find_parsed(versions, schema, ParsedSchema::matches))
+        found.or_else(|| self.find_parsed(versions, schema, false))
     }
 
     /// The latest of `versions` that a release up to 0.4.0 would have stored for this schema.
@@ -161,19 +161,26 @@ impl RegistryCall<'_> {
         schema: &SubmittedSchema,
     ) -> Option<StoredVersion> {
         let is_exact = versions.is_empty() || schema.parsed.matches_lossy_copy(&schema.parsed);
-        if is_exact { None } else { self.find_parsed(versions, schema, ParsedSchema::matches_lossy_copy) }
+        if is_exact { None } else { self.find_parsed(versions, schema, true) }
     }
 
     fn find_parsed(
         &self,
         versions: &[StoredVersion],
         schema: &SubmittedSchema,
-        matches: fn(&ParsedSchema, &ParsedSchema) -> bool,
+        is_lossy: bool,
     ) -> Option<StoredVersion> {
+        let matches = if is_lossy { ParsedSchema::matches_lossy_copy } else { ParsedSchema::matches };
+        let wanted = schema.parsed.identity_hash(is_lossy);
         let found = versions.iter().rfind(|version| {
-            let stored = self.state.source(**version);
-            schema.could_be(stored)
-                && self.parse(stored, schema.form).is_ok_and(|(parsed, _)| matches(&schema.parsed, &parsed))
+            let stored = &self.state.schemas[&version.id];
+            let hash = &stored.identity_hashes[schema.form as usize];
+            if !schema.could_be(&stored.source) || hash.get().is_some_and(|hash| *hash != wanted) {
+                return false;
+            }
+            let Ok((parsed, _)) = self.parse(&stored.source, schema.form) else { return false };
+            hash.get_or_init(|| parsed.identity_hash(false));
+            matches(&schema.parsed, &parsed)
         });
         // The next search and the compatibility check each have a limit of their own.
         self.parsed_bytes.set(0);

@@ -55,7 +55,12 @@ mod tests {
         for c in '\0'..'\u{200}' {
             let source =
                 SchemaSource { kind: SchemaType::Json, text: format!("{c}\"{c}"), ..Default::default() };
-            let stored = StoredSchema { source: source.clone(), guid: source.guid(), uses: vec![] };
+            let stored = StoredSchema {
+                source: source.clone(),
+                guid: source.guid(),
+                uses: vec![],
+                identity_hashes: Default::default(),
+            };
             let general = serde_json::to_string(&SubjectVersion { guid: Some(stored.guid), ..source.into() });
             assert_eq!(plain_response(&stored, true), general.ok().filter(|_| c >= ' ' || c == '\n'));
         }

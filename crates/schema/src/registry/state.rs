@@ -6,7 +6,7 @@ use indexmap::IndexMap;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use uuid::Uuid;
 
 pub(super) type SubjectSettings = Map<String, Value>;
@@ -48,6 +48,8 @@ pub(super) struct StoredSchema {
     pub guid: Uuid,
     /// Subjects and versions, also soft-deleted ones.
     pub uses: Vec<(Arc<str>, i32)>,
+    /// For each form of the text. A request that has parsed the schema leaves its hash, so that later ones need not.
+    pub identity_hashes: [OnceLock<u32>; 2],
 }
 
 #[derive(Clone, Copy)]
@@ -202,7 +204,12 @@ impl RegistryState {
             let schema = self.schemas.entry(id).or_insert_with(|| {
                 self.guids.extend(alias.into_iter().chain([guid]).map(|guid| (guid.as_u64_pair(), id)));
                 self.aliases.extend(alias.map(|alias| (id, alias)));
-                Arc::new(StoredSchema { guid, source, uses: Vec::with_capacity(1) })
+                Arc::new(StoredSchema {
+                    guid,
+                    source,
+                    uses: Vec::with_capacity(1),
+                    identity_hashes: Default::default(),
+                })
             });
             Arc::make_mut(schema).uses.push((name, number));
         }

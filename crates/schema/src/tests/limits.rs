@@ -1,5 +1,6 @@
 //! Hostile and mutated input.
 
+use super::formats::encode;
 use super::*;
 use SchemaType::{Avro, Json, Protobuf};
 use proptest::collection::vec;
@@ -107,4 +108,47 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn a_deeply_nested_rule_is_encoded_or_called_too_deep() {
+    let operators = |form: fn(&str) -> String| ["And", "Or", "Not"].map(form).join(",");
+    let json = operators(|name| {
+        format!(
+            r##"{{"required":["op"],"properties":{{"args":{{"items":{{"$ref":"#"}}}},"op":{{"const":"{name}"}}}}}}"##
+        )
+    });
+    let json = format!(r#"{{"oneOf":[{json},{{"required":["field"]}}]}}"#);
+    let json_rule =
+        |leaf: &str| (0..40).fold(leaf.to_owned(), |rule, _| format!(r#"{{"args":[{rule}],"op":"Not"}}"#));
+    assert!(encode(Json, &json, None, &json_rule(r#"{"field":"x"}"#)).is_ok());
+    assert!(encode(Json, &json, None, &json_rule("{}")).is_err());
+
+    let avro = operators(|name| {
+        format!(
+            r#"{{"type":"record","name":"{name}","fields":[{{"name":"args","type":{{"type":"array","items":"Rule"}}}},
+            {{"name":"op","type":{{"type":"enum","name":"{name}Op","symbols":["{name}"]}}}}]}}"#
+        )
+    });
+    let avro =
+        format!(r#"{{"type":"record","name":"Rule","fields":[{{"name":"e","type":[{avro},"string"]}}]}}"#);
+    let avro_rule = |levels| {
+        (0..levels)
+            .fold(r#"{"e":"x"}"#.to_owned(), |rule, _| format!(r#"{{"e":{{"args":[{rule}],"op":"Not"}}}}"#))
+    };
+    let encoded = encode(Avro, &avro, None, &avro_rule(40)).unwrap();
+    assert_eq!(parse(Avro, &avro).decode(None, &encoded).unwrap(), avro_rule(40));
+    assert_eq!(encode(Avro, &avro, None, &avro_rule(60)), Err(crate::invalid(crate::TOO_DEEP)));
+}
+
+#[test]
+fn a_long_chain_of_links_is_refused_with_its_limit() {
+    let chain = |links: usize| {
+        let linked = (1..links).map(|nth| format!(r##""d{nth}":{{"$ref":"#/$defs/d{}"}},"##, nth + 1));
+        let schema =
+            format!(r##"{{"$ref":"#/$defs/d1","$defs":{{{}"d{links}":{{}}}}}}"##, String::from_iter(linked));
+        parse(Json, &schema).into_encoder(None).map(drop).map_err(|error| error.to_string())
+    };
+    assert_eq!(chain(100), Ok(()));
+    assert!([101, 3000].into_iter().all(|links| chain(links).is_err_and(|why| why.contains("limit of 100"))));
 }
