@@ -135,7 +135,7 @@ impl Api for DescribeTopicPartitionsRequest {
         let start =
             self.cursor.as_ref().map(|cursor| (cursor.topic_name.to_string(), cursor.partition_index));
         let first = start.as_ref().map_or("", |(name, _)| name.as_str());
-        for name in requested_names(&self, &cx, &image, first) {
+        for name in requested_names(&self, &cx, &image, first, page.left) {
             let from =
                 start.as_ref().filter(|(topic, _)| *topic == name).map_or(0, |(_, partition)| *partition);
             if !page.add(&cx, &image, &name, from) {
@@ -169,15 +169,21 @@ fn is_valid_cursor(request: &DescribeTopicPartitionsRequest) -> bool {
     is_requested && cursor.partition_index >= 0
 }
 
-/// The requested names (all topics, if none) in order, from `first` on.
+/// The requested names (all topics, if none) in order, from `first` on. They are enough for a page of `partitions`.
 fn requested_names(
     request: &DescribeTopicPartitionsRequest,
     cx: &Context,
     image: &MetadataImage,
     first: &str,
+    partitions: usize,
 ) -> Vec<String> {
     if request.topics.is_empty() {
-        return cx.topics(image, first, Operation::Describe).map(|topic| topic.name.clone()).collect();
+        // The first topic may have no partitions left, and the last one is that of the cursor.
+        return cx
+            .topics(image, first, Operation::Describe)
+            .take(partitions + 2)
+            .map(|topic| topic.name.clone())
+            .collect();
     }
     let names: BTreeSet<String> = request.topics.iter().map(|topic| topic.name.to_string()).collect();
     names.into_iter().filter(|name| name.as_str() >= first).collect()

@@ -4,13 +4,13 @@ use super::authorizer::Resource;
 use super::context::Context;
 use super::{Api, ApiReply, Handled};
 use common::seam;
-use common::types::{ErrorCode, Uuid};
+use common::types::{ErrorCode, TopicPartition, Uuid};
 use kafka_protocol::protocol::StrBytes;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use replication::partition::moves::FutureReplica;
 use replication::partition::replica::Replica;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,29 +27,28 @@ use transport::wire::tagged;
 impl Api for DescribeLogDirsRequest {
     async fn handle(self, cx: Context) -> Handled<DescribeLogDirsResponse> {
         cx.authorize(Operation::Describe, Resource::Cluster)?;
-        let requested: Option<HashMap<&str, HashSet<i32>>> = self.topics.as_ref().map(|topics| {
-            let mut requested: HashMap<&str, HashSet<i32>> = HashMap::new();
-            for topic in topics {
-                requested.entry(&topic.topic).or_default().extend(&topic.partitions);
-            }
-            requested
+        let image = cx.image();
+        let requested = self.topics.as_ref().map(|topics| {
+            let known =
+                topics.iter().filter_map(|it| Some((image.topics.by_name(&it.topic)?.id, &it.partitions)));
+            let places = known.flat_map(|(topic, all)| {
+                all.iter().map(move |&partition| TopicPartition { topic, partition })
+            });
+            BTreeSet::from_iter(places)
         });
-        let is_requested = |replica: &Arc<Replica>| {
-            let Some(topics) = &requested else { return true };
-            let indexes = topics.get(&**replica.topic());
-            indexes.is_some_and(|indexes| indexes.contains(&replica.id().partition))
+        let replicas = match &requested {
+            Some(places) => places.iter().filter_map(|at| cx.node.replicas.get(*at).ok()).collect(),
+            None => cx.node.replicas.all(),
         };
         // The directory is read once: the replica may move meanwhile, and would be listed twice or never.
-        let replicas = cx.node.replicas.all().into_iter().filter(is_requested);
-        let replicas: Vec<(Uuid, Arc<Replica>)> =
-            replicas.map(|replica| (replica.dir().id(), replica)).collect();
+        let replicas = Vec::from_iter(replicas.into_iter().map(|replica| (replica.dir().id(), replica)));
         let mut futures = cx.node.replicas.moves().futures();
-        futures.retain(|future| is_requested(&future.replica));
+        futures
+            .retain(|future| requested.as_ref().is_none_or(|places| places.contains(&future.replica.id())));
         let services = &cx.node.services;
         let forecast =
             services.tiering.store.as_ref().and_then(|_| services.activity.lock().forecast(&cx.node.dirs));
         let window = services.activity.lock().traffic_window;
-        let image = cx.image();
         let dirs = cx.node.dirs.all().iter().map(|dir| {
             let mut response = dir_response(dir, &replicas, &futures, window);
             response.is_cordoned = image.brokers.cordoned_dirs(cx.node.id).contains(&dir.id());

@@ -124,8 +124,9 @@ fn ongoing<'a>(
 ) -> Option<OngoingTopicReassignment> {
     let moving = partitions.filter(|partition| partition.is_reassigning());
     let partitions: Vec<_> = moving.map(|partition| reassignment(partition)).collect();
-    let topic = OngoingTopicReassignment::default().with_name(topic_name(&topic.name));
-    (!partitions.is_empty()).then(|| topic.with_partitions(partitions))
+    (!partitions.is_empty()).then(|| {
+        OngoingTopicReassignment::default().with_name(topic_name(&topic.name)).with_partitions(partitions)
+    })
 }
 
 fn reassignment(partition: &PartitionImage) -> OngoingPartitionReassignment {

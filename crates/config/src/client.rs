@@ -166,7 +166,8 @@ fn relative_keytab(properties: &Overrides) -> Option<String> {
 
 /// The settings of a file by key. The last one of a key takes effect.
 fn settings(path: &Path) -> Result<BTreeMap<String, Setting>, String> {
-    let content = std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
+    let content = crate::read_limited(path, crate::load::MAX_FILE_LEN)
+        .map_err(|error| format!("{}: {error}", path.display()))?;
     let settings = sources::from_file(path, &content)?;
     Ok(settings.into_iter().map(|setting| (setting.key.clone(), setting)).collect())
 }
@@ -177,6 +178,13 @@ mod tests {
 
     fn read(lines: &[(&str, &str)]) -> Result<ClientConfig, String> {
         ClientConfig::read(&lines.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect())
+    }
+
+    #[test]
+    fn an_endless_file_is_refused_with_its_limit() {
+        assert!(
+            settings(Path::new("/dev/zero")).is_err_and(|why| why.contains("larger than 16777216 bytes"))
+        );
     }
 
     #[test]

@@ -97,7 +97,15 @@ impl BrokerConfig {
 
     /// The settings of a topic with its own values `overrides`, by name.
     pub fn describe_topic(&self, overrides: &Overrides) -> Vec<ConfigEntry> {
-        let keys = shown(Scope::Topic, overrides);
+        self.describe_topic_keys(overrides, &|_| true)
+    }
+
+    pub fn describe_topic_keys(
+        &self,
+        overrides: &Overrides,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Vec<ConfigEntry> {
+        let keys = shown(Scope::Topic, overrides).filter(|key| is_wanted(key.name));
         let entries = keys.map(|key| inherited(&self.layers, key, overrides, ConfigSource::Topic));
         let mut entries: Vec<ConfigEntry> = entries.collect();
         entries.sort_by(|a, b| a.name.cmp(&b.name));
@@ -105,8 +113,12 @@ impl BrokerConfig {
     }
 
     /// The settings of a group with its own values `overrides`.
-    pub fn describe_group(&self, overrides: &Overrides) -> Vec<ConfigEntry> {
-        let entries = shown(Scope::Group, overrides).map(|key| {
+    pub fn describe_group(
+        &self,
+        overrides: &Overrides,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Vec<ConfigEntry> {
+        let entries = shown(Scope::Group, overrides).filter(|key| is_wanted(key.name)).map(|key| {
             let mut described = inherited(&self.layers, key, overrides, ConfigSource::Group);
             if key.broker.is_none() {
                 described.synonyms.extend(table_default(key));

@@ -64,7 +64,7 @@ pub use http_address::HttpAddress;
 pub use key::{Key, Scope, SettingUnit, UpdateMode, Validator, ValueType};
 pub use layers::{Layers, Overrides};
 pub use listeners::{HostPort, Listener, SecurityProtocol};
-pub use load::{ConfigError, Loaded, load};
+pub use load::{ConfigError, Loaded, load, read_limited};
 pub use memory::available_memory;
 pub use network::is_loopback;
 pub use offset_reset::AutoOffsetReset;

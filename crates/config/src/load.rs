@@ -18,7 +18,7 @@ use super::sources::{
 use super::{Args, host, keys, unenforced};
 
 /// Maximum size of the properties file, in bytes.
-const MAX_FILE_LEN: u64 = 16 << 20;
+pub(crate) const MAX_FILE_LEN: u64 = 16 << 20;
 
 /// A valid configuration.
 #[derive(Clone, Debug, PartialEq)]
@@ -74,14 +74,18 @@ pub(super) fn load_with(
 }
 
 fn read_file(path: &Path) -> Result<Vec<Setting>, String> {
-    let unreadable = |why: io::Error| format!("cannot read {}: {why}", path.display());
-    let mut content = Vec::new();
-    let file = File::open(path).map_err(unreadable)?;
-    let len = file.take(MAX_FILE_LEN + 1).read_to_end(&mut content).map_err(unreadable)?;
-    if len as u64 > MAX_FILE_LEN {
-        return Err(format!("cannot read {}: the file is larger than {MAX_FILE_LEN} bytes", path.display()));
-    }
+    let content =
+        read_limited(path, MAX_FILE_LEN).map_err(|why| format!("cannot read {}: {why}", path.display()))?;
     from_file(path, &content)
+}
+
+/// The content of a file that a user has named. It may be a pipe, so its size is not known before.
+pub fn read_limited(path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    if File::open(path)?.take(max_bytes + 1).read_to_end(&mut content)? as u64 > max_bytes {
+        return Err(io::Error::other(format!("the file is larger than {max_bytes} bytes")));
+    }
+    Ok(content)
 }
 
 fn host_environment() -> HostEnvironment {

@@ -7,7 +7,7 @@ use crate::api::reply::message;
 use crate::api::request_merge::first_of_each;
 use crate::api::{Api, ApiReply, Handled};
 use common::types::ErrorCode;
-use config::{BrokerConfig, ConfigEntry, ConfigSynonym};
+use config::{BrokerConfig, ConfigEntry, ConfigSynonym, Overrides};
 use host::configs::{effective, overrides};
 use host::private_call::to_json;
 use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -22,7 +22,8 @@ use metadata::change::Operation;
 use metadata::controller::topic_name_error;
 use metadata::image::{ConfigResource, ResourceKind, TopicImage};
 use metadata::principals::only_principals;
-use std::collections::HashSet;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, HashSet};
 use transport::wire::tagged;
 
 /// First version of ListConfigResources with all resource types; version 0 lists client metrics only.
@@ -48,6 +49,7 @@ impl Api<Node> for DescribeConfigsRequest {
         let mut defaults = 0;
         let mut repeated = 0;
         let mut seen = HashSet::new();
+        let mut alike = AlikeTopics::new();
         let results = resources.iter().map(|requested| {
             defaults += usize::from(has_only_defaults(&image, requested));
             repeated += usize::from(!seen.insert((requested.resource_type, &requested.resource_name)));
@@ -57,15 +59,10 @@ impl Api<Node> for DescribeConfigsRequest {
             } else if repeated > MAX_REPEATED {
                 refuse(TOO_MANY_REPEATED)
             } else {
-                let configs = if requested.resource_type == super::BROKER_LOGGER {
-                    loggers::permitted(&cx, Operation::DescribeConfigs, &requested.resource_name)
-                        .map(loggers::describe)
-                } else {
-                    let entries = entries(&cx, &image, &broker, requested);
-                    entries.map(|entries| entries.into_iter().map(|entry| config(&self, entry)).collect())
-                };
-                match configs {
-                    Ok(configs) => with_principals(&image, requested, described(requested, configs)),
+                match configs(&cx, (&image, &broker), (&self, requested), &mut alike) {
+                    Ok(configs) => {
+                        with_principals(&image, requested, result_for(requested).with_configs(configs))
+                    }
                     Err(refusal) => refused(requested, refusal),
                 }
             }
@@ -74,16 +71,46 @@ impl Api<Node> for DescribeConfigsRequest {
     }
 }
 
-fn described(
-    requested: &DescribeConfigsResource,
-    mut configs: Vec<DescribeConfigsResourceResult>,
-) -> DescribeConfigsResult {
-    let keys = requested.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
-    let keys: Option<HashSet<&str>> = keys.map(|keys| keys.iter().map(|key| &**key).collect());
-    configs.retain(|it| keys.as_ref().is_none_or(|keys| keys.contains(&*it.name)));
-    // A request can ask for one key of thousands of resources.
-    configs.shrink_to_fit();
-    result_for(requested).with_configs(configs)
+/// The descriptions of topics, by all that they depend on: the keys, the topic's own values, and its replicas.
+type AlikeTopics<'a> = BTreeMap<(&'a [StrBytes], Overrides, usize), Vec<DescribeConfigsResourceResult>>;
+
+fn configs<'a>(
+    cx: &Context<Node>,
+    (image, broker): (&MetadataImage, &BrokerConfig),
+    (request, requested): (&DescribeConfigsRequest, &'a DescribeConfigsResource),
+    alike: &mut AlikeTopics<'a>,
+) -> Result<Vec<DescribeConfigsResourceResult>, Refused> {
+    let keys = requested.configuration_keys.as_deref().unwrap_or_default();
+    let wanted = LazyCell::new(|| HashSet::<&str>::from_iter(keys.iter().map(|key| &**key)));
+    let is_wanted = |name: &str| keys.is_empty() || wanted.contains(name);
+    if requested.resource_type == super::BROKER_LOGGER {
+        let mut all =
+            loggers::describe(loggers::permitted(cx, Operation::DescribeConfigs, &requested.resource_name)?);
+        all.retain(|it| is_wanted(&it.name));
+        all.shrink_to_fit();
+        return Ok(all);
+    }
+    let resource = resource(requested.resource_type, &requested.resource_name)?;
+    authorize(cx, Operation::DescribeConfigs, &resource)?;
+    let described = |entries: Vec<ConfigEntry>| {
+        let mut configs = Vec::from_iter(
+            entries.into_iter().filter(|it| is_wanted(&it.name)).map(|it| config(request, it)),
+        );
+        // A request can ask for one key of thousands of resources.
+        configs.shrink_to_fit();
+        configs
+    };
+    if resource.kind != ResourceKind::Topic {
+        return entries(cx, (image, broker), &resource, &is_wanted).map(described);
+    }
+    let replicas = existing_topic(image, &resource.name)?.replication_factor();
+    let known =
+        alike.entry((keys, overrides(image, &resource), replicas)).or_insert_with_key(|(_, own, _)| {
+            let mut entries = broker.describe_topic_keys(own, &is_wanted);
+            defaults::of_topic(&mut entries, replicas);
+            described(entries)
+        });
+    Ok(known.clone())
 }
 
 /// A mirror asks for the stored principals. They take the same permission as the settings that they belong to.
@@ -140,23 +167,15 @@ fn synonym(synonym: ConfigSynonym) -> DescribeConfigsSynonym {
         .with_source(synonym.source as i8)
 }
 
-/// The configuration of a resource, whatever keys were requested.
+/// The configuration of a resource other than a topic. It may have further keys than the wanted ones.
 fn entries(
     cx: &Context<Node>,
-    image: &MetadataImage,
-    broker: &BrokerConfig,
-    requested: &DescribeConfigsResource,
+    (image, broker): (&MetadataImage, &BrokerConfig),
+    resource: &ConfigResource,
+    is_wanted: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<ConfigEntry>, Refused> {
-    let resource = resource(requested.resource_type, &requested.resource_name)?;
-    authorize(cx, Operation::DescribeConfigs, &resource)?;
-    let set = overrides(image, &resource);
+    let set = overrides(image, resource);
     match resource.kind {
-        ResourceKind::Topic => {
-            let replicas = existing_topic(image, &resource.name)?.replication_factor();
-            let mut entries = broker.describe_topic(&set);
-            defaults::of_topic(&mut entries, replicas);
-            Ok(entries)
-        }
         ResourceKind::Broker if resource.name.is_empty() => Ok(broker.describe_cluster_default()),
         ResourceKind::Broker if resource.name == cx.node.config.node_id.to_string() => {
             let mut entries = broker.describe();
@@ -174,11 +193,11 @@ fn entries(
             Err((ErrorCode::InvalidRequest, "the resource name is empty".into()))
         }
         ResourceKind::Group => {
-            let mut entries = broker.describe_group(&set);
+            let mut entries = broker.describe_group(&set, is_wanted);
             defaults::of_group(&mut entries, &set, image);
             Ok(entries)
         }
-        ResourceKind::ClientMetrics => Ok(broker.describe_client_metrics(&set)),
+        _ => Ok(broker.describe_client_metrics(&set)),
     }
 }
 

@@ -208,10 +208,13 @@ fn topic_pattern(list: &str) -> Result<Regex, CommandError> {
     configured_pattern(&pattern).map_err(|error| CommandError::Usage(error.to_string()))
 }
 
+/// A plan for 200,000 partitions takes about 30 MB.
+const MAX_FILE_BYTES: u64 = 100 << 20;
+
 /// The content of a JSON file.
 fn read_json<T: DeserializeOwned>(path: &Path) -> Result<T, CommandError> {
     let malformed = |error: &dyn Display| CommandError::Usage(format!("{}: {error}", path.display()));
-    let bytes = std::fs::read(path).map_err(|error| malformed(&error))?;
+    let bytes = config::read_limited(path, MAX_FILE_BYTES).map_err(|error| malformed(&error))?;
     let text = decode_text(&bytes).map_err(|why| malformed(&why))?;
     serde_json::from_str(&text).map_err(|error| malformed(&error))
 }

@@ -27,7 +27,7 @@ impl State {
             "broker" => config.describe(),
             "cluster" => config.describe_cluster_default(),
             "topic" => config.describe_topic(&self.topic),
-            "group" => config.describe_group(&self.group),
+            "group" => config.describe_group(&self.group, &|_| true),
             other => panic!("{other}"),
         };
         all.iter().find(|described| described.name == key).map_or("missing".into(), show)

@@ -136,7 +136,7 @@ pub(crate) async fn offsets_from_file(
 ) -> Result<BTreeMap<NamedPartition, i64>, CommandError> {
     let invalid =
         |why: &dyn ToString| CommandError::Refused(format!("{}: {}", path.display(), why.to_string()));
-    let bytes = std::fs::read(path).map_err(|error| invalid(&error))?;
+    let bytes = config::read_limited(path, crate::kafka::MAX_FILE_BYTES).map_err(|error| invalid(&error))?;
     let text = decode_text(&bytes).map_err(|why| invalid(&why))?;
     let wanted = csv::read(&text, name, is_only).map_err(|why| invalid(&why))?;
     if wanted.is_empty() {
