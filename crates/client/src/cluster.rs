@@ -1,6 +1,5 @@
-//! The brokers of a cluster, and its topics.
+//! The brokers of a cluster, and the connections to them.
 
-use super::acls::{AclOperation, AclTarget};
 use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::link::{Connector, HostBroker};
@@ -8,16 +7,14 @@ use super::retries::{FAILOVER_TIME, RetryBudget};
 use common::types::NamedPartition;
 use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
 use config::{ClientConfig, HostPort};
+use futures_util::future::join_all;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
-use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
+use kafka_protocol::messages::metadata_response::MetadataResponseBroker;
 use kafka_protocol::messages::{
-    BrokerId, DescribeClusterRequest, MetadataRequest, MetadataResponse, TopicName, UnregisterBrokerRequest,
+    BrokerId, DescribeClusterRequest, MetadataRequest, MetadataResponse, UnregisterBrokerRequest,
 };
-use kafka_protocol::protocol::{Request, StrBytes};
-use std::collections::{BTreeMap, BTreeSet};
+use kafka_protocol::protocol::Request;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use transport::dialer::Dialer;
@@ -46,23 +43,6 @@ pub struct ClusterBroker {
     pub rack: Option<String>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterTopic {
-    pub name: String,
-    pub id: uuid::Uuid,
-    pub is_internal: bool,
-    pub partitions: Vec<ClusterPartition>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterPartition {
-    pub index: i32,
-    /// `None` if the partition is offline.
-    pub leader: Option<i32>,
-    pub replicas: Vec<i32>,
-    pub isr: Vec<i32>,
-}
-
 #[derive(Debug)]
 pub struct ClusterClient {
     /// The broker that the user has named.
@@ -76,6 +56,8 @@ pub struct ClusterClient {
     responder: Option<(i32, HostPort)>,
     /// The broker whose connection has failed last. It may be cut off, and have outdated metadata.
     failed: Option<i32>,
+    /// The connection to the bootstrap broker is busy with a reader or a writer.
+    is_bootstrap_taken: bool,
     pub brokers: BTreeMap<i32, ClusterBroker>,
     pub controller: i32,
     pub cluster_id: String,
@@ -166,6 +148,7 @@ impl ClusterClient {
             unadvertised_bootstrap: None,
             responder: None,
             failed: None,
+            is_bootstrap_taken: false,
             brokers: BTreeMap::new(),
             controller: UNKNOWN,
             cluster_id: String::new(),
@@ -272,18 +255,79 @@ impl ClusterClient {
     ) -> Result<R::Response, ClientError> {
         let (id, mut connection) = self.take_connection(to).await?;
         let response = connection.call(newest, request).await;
-        if matches!(response, Ok(_) | Err(ClientError::Unsupported { .. })) {
-            self.open.insert(id, connection);
-        } else {
-            self.failed = Some(id);
-        }
+        self.give_back(
+            id,
+            matches!(response, Ok(_) | Err(ClientError::Unsupported { .. })).then_some(connection),
+        );
         response
+    }
+
+    /// Sends each request to its broker without waiting for earlier responses. Returns the outcomes in the same order.
+    pub async fn call_each<R: Request>(
+        &mut self,
+        newest: i16,
+        requests: &[(i32, R)],
+    ) -> Vec<Result<R::Response, ClientError>> {
+        let mut by_broker = BTreeMap::<i32, Vec<(usize, &R)>>::new();
+        for (index, (broker, request)) in requests.iter().enumerate() {
+            by_broker.entry(*broker).or_default().push((index, request));
+        }
+        let mut connections = self.take_connections(&Vec::from_iter(by_broker.keys().copied())).await;
+        let mut calls = vec![];
+        for ((_, connection), requests) in connections.iter_mut().zip(by_broker.into_values()) {
+            calls.push(call_all(connection, newest, requests));
+        }
+        let mut outcomes = Vec::from_iter(join_all(calls).await.into_iter().flatten());
+        for (id, connection) in connections {
+            self.give_back(id, connection.ok());
+        }
+        outcomes.sort_by_key(|(index, _)| *index);
+        outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+    }
+
+    /// Connections that nobody else uses until they are given back. Opens the missing ones at the same time.
+    pub(super) async fn take_connections(
+        &mut self,
+        ids: &[i32],
+    ) -> Vec<(i32, Result<ClientConnection, ClientError>)> {
+        self.open.retain(|_, connection| !connection.is_stale());
+        self.is_bootstrap_taken |=
+            ids.contains(&self.bootstrap_id) && self.open.contains_key(&self.bootstrap_id);
+        let mut taken = vec![];
+        for id in ids {
+            taken.push((*id, self.open.remove(id)));
+        }
+        let mut opening = vec![];
+        for (id, open) in taken {
+            opening.push(self.or_connect(id, open));
+        }
+        join_all(opening).await
+    }
+
+    async fn or_connect(
+        &self,
+        id: i32,
+        open: Option<ClientConnection>,
+    ) -> (i32, Result<ClientConnection, ClientError>) {
+        match open {
+            Some(connection) => (id, Ok(connection)),
+            None => (id, self.connect_to(id).await),
+        }
+    }
+
+    /// Takes a connection without requests in flight, or `None` for one that has failed.
+    pub(super) fn give_back(&mut self, id: i32, connection: Option<ClientConnection>) {
+        self.is_bootstrap_taken &= id != self.bootstrap_id;
+        match connection {
+            Some(connection) => _ = self.open.insert(id, connection),
+            None => self.failed = Some(id),
+        }
     }
 
     /// The highest version of an API that the next request can use, or -1.
     pub(super) async fn newest_version(&mut self, to: Destination, key: i16) -> Result<i16, ClientError> {
         let (id, connection) = self.take_connection(to).await?;
-        let newest = connection.versions.get(&key).map_or(-1, |(_, newest)| *newest);
+        let newest = connection.newest_version(key);
         self.open.insert(id, connection);
         Ok(newest)
     }
@@ -298,18 +342,20 @@ impl ClusterClient {
 
     /// A connection for one request, with the id of its broker.
     async fn take_connection(&mut self, to: Destination) -> Result<(i32, ClientConnection), ClientError> {
+        let id = self.broker_for(to).await?;
+        let open = self.open.remove(&id);
+        Ok((id, self.or_connect(id, open).await.1?))
+    }
+
+    pub(super) async fn broker_for(&mut self, to: Destination) -> Result<i32, ClientError> {
         self.open.retain(|_, connection| !connection.is_stale());
-        let id = match (to, self.connector.host()) {
+        Ok(match (to, self.connector.host()) {
             (Destination::Broker(id), _) => id,
             // It passes changes on to the controller, and knows them before it responds.
             (_, Some(host)) => host,
             (Destination::Any, None) => self.reachable_broker().await?,
             (Destination::Controller, None) => self.controller,
-        };
-        match self.open.remove(&id) {
-            Some(connection) => Ok((id, connection)),
-            None => Ok((id, self.connect_to(id).await?)),
-        }
+        })
     }
 
     /// Repeats an attempt while a leader or coordinator is moving.
@@ -356,6 +402,11 @@ impl ClusterClient {
 
     /// A broker with an open connection. Opens one to the first broker that responds if there is none.
     async fn reachable_broker(&mut self) -> Result<i32, ClientError> {
+        if std::mem::take(&mut self.is_bootstrap_taken)
+            && let Ok(connection) = self.connect_to(self.bootstrap_id).await
+        {
+            self.open.insert(self.bootstrap_id, connection);
+        }
         // Another open connection may lead to a fenced broker, whose metadata is stale.
         if self.open.contains_key(&self.bootstrap_id) {
             return Ok(self.bootstrap_id);
@@ -372,7 +423,7 @@ impl ClusterClient {
         }
         let mut outcome = Ok(-1);
         let mut ids = Vec::from_iter(self.brokers.keys().copied());
-        ids.sort_by_key(|id| self.failed == Some(*id));
+        ids.sort_by_key(|id| (self.failed == Some(*id), *id != self.bootstrap_id));
         for id in ids {
             match self.connect_to(id).await {
                 Ok(connection) => {
@@ -400,103 +451,33 @@ impl ClusterClient {
             }),
         }
     }
+}
 
-    /// These topics, in the given order. Fails for the first that does not exist.
-    pub async fn topics(&mut self, names: &[String]) -> Result<Vec<ClusterTopic>, ClientError> {
-        let wanted = |name: &String| {
-            MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(name.clone()))))
-        };
-        self.require(AclOperation::Describe, AclTarget::Topic, names).await?;
-        let mut topics = self.describe(Some(names.iter().map(wanted).collect())).await?;
-        let mut in_order = vec![];
-        for name in names {
-            let at =
-                topics.iter().position(|topic| topic.name.as_ref().is_some_and(|found| **found == **name));
-            let topic = at.map(|at| topics.swap_remove(at)).unwrap_or_default();
-            let code =
-                if at.is_some() { topic.error_code } else { ErrorCode::UnknownTopicOrPartition.code() };
-            ClientError::check(&format!("topic {name}"), code, None)?;
-            in_order.push(ClusterTopic::of(&topic));
-        }
-        Ok(in_order)
-    }
-
-    /// The leader of a partition, also of a new one.
-    pub async fn leader(&mut self, place: &NamedPartition) -> Result<i32, ClientError> {
-        self.retry_for_new_topic(async |client| {
-            let topics = client.topics(std::slice::from_ref(&place.0)).await?;
-            let partitions = topics.iter().flat_map(|topic| &topic.partitions);
-            let found = partitions.into_iter().find(|partition| partition.index == place.1);
-            found.and_then(|partition| partition.leader).ok_or_else(|| no_leader(place))
-        })
-        .await
-    }
-
-    /// The partitions with their leaders of now, instead of earlier ones.
-    pub(super) async fn with_current_leaders(
-        &mut self,
-        partitions: &[(NamedPartition, i32)],
-    ) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
-        let names: BTreeSet<&String> = partitions.iter().map(|((topic, _), _)| topic).collect();
-        let topics = self.topics(&names.into_iter().cloned().collect::<Vec<_>>()).await?;
-        let leaders: BTreeMap<NamedPartition, i32> =
-            topics.iter().flat_map(ClusterTopic::known_leaders).collect();
-        let current = |(place, _): &(NamedPartition, i32)| {
-            let leader = leaders.get(place).ok_or_else(|| no_leader(place))?;
-            Ok((place.clone(), *leader))
-        };
-        partitions.iter().map(current).collect()
-    }
-
-    /// Creates missing topics, if the brokers create topics by their use. Waits until they exist.
-    pub async fn create_by_use(&mut self, names: &[String]) -> Result<(), ClientError> {
-        let wanted = |name: &String| {
-            MetadataRequestTopic::default().with_name(Some(TopicName(StrBytes::from_string(name.clone()))))
-        };
-        let request = MetadataRequest::default().with_topics(Some(names.iter().map(wanted).collect()));
-        let created = self
-            .retry(async |client| {
-                let response = client.call(Destination::Any, METADATA, &request).await?;
-                response.topics.iter().try_for_each(|topic| {
-                    let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
-                    // The first response for a topic that is being created.
-                    let is_new = topic.error_code == ErrorCode::UnknownTopicOrPartition.code();
-                    let code = if is_new { ErrorCode::LeaderNotAvailable.code() } else { topic.error_code };
-                    ClientError::check(&format!("topic {name}"), code, None)
-                })
-            })
-            .await;
-        match created {
-            // The brokers do not create topics.
-            Err(error) if error.is_transient() => self.topics(names).await.map(drop),
-            Err(error) if error.code() == Some(ErrorCode::InvalidTopicException) => {
-                for name in names {
-                    crate::topics::check_name(self, name).await?;
-                }
-                Err(error)
-            }
-            created => created,
+/// Replaces a connection that fails by its error, which is also that of all later requests.
+async fn call_all<R: Request>(
+    connection: &mut Result<ClientConnection, ClientError>,
+    newest: i16,
+    requests: Vec<(usize, &R)>,
+) -> Vec<(usize, Result<R::Response, ClientError>)> {
+    let mut outcomes = vec![];
+    let mut sent = vec![];
+    for (index, request) in requests {
+        match connection.as_mut().map_err(|error| error.clone()).and_then(|open| open.send(newest, request)) {
+            Ok(()) => sent.push(index),
+            Err(error) => outcomes.push((index, Err(error))),
         }
     }
-
-    /// All topics that the user may see, by name.
-    pub async fn all_topics(&mut self) -> Result<Vec<ClusterTopic>, ClientError> {
-        let topics = self.describe(None).await?;
-        let mut topics: Vec<ClusterTopic> =
-            topics.iter().filter(|topic| topic.error_code == 0).map(ClusterTopic::of).collect();
-        topics.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(topics)
+    for index in sent {
+        let outcome = match connection {
+            Ok(open) => open.receive::<R>().await,
+            Err(error) => Err(error.clone()),
+        };
+        if let Err(error) = &outcome {
+            *connection = Err(error.clone());
+        }
+        outcomes.push((index, outcome));
     }
-
-    async fn describe(
-        &mut self,
-        topics: Option<Vec<MetadataRequestTopic>>,
-    ) -> Result<Vec<MetadataResponseTopic>, ClientError> {
-        let request = MetadataRequest::default().with_topics(topics).with_allow_auto_topic_creation(false);
-        let response = self.call(Destination::Any, METADATA, &request).await?;
-        self.update(&response);
-        Ok(response.topics)
-    }
+    outcomes
 }
 
 impl ClusterBroker {
@@ -506,65 +487,6 @@ impl ClusterBroker {
             address: HostPort { host: broker.host.to_string(), port: broker.port as u16 },
             rack: broker.rack.as_ref().map(ToString::to_string),
         }
-    }
-}
-
-impl ClusterPartition {
-    fn of(partition: &MetadataResponsePartition) -> ClusterPartition {
-        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect();
-        ClusterPartition {
-            index: partition.partition_index,
-            leader: Some(partition.leader_id.0).filter(|leader| *leader >= 0),
-            replicas: ids(&partition.replica_nodes),
-            isr: ids(&partition.isr_nodes),
-        }
-    }
-}
-
-impl ClusterTopic {
-    fn of(topic: &MetadataResponseTopic) -> ClusterTopic {
-        let mut partitions: Vec<ClusterPartition> =
-            topic.partitions.iter().map(ClusterPartition::of).collect();
-        partitions.sort_by_key(|partition| partition.index);
-        ClusterTopic {
-            name: topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default(),
-            id: topic.topic_id,
-            is_internal: topic.is_internal,
-            partitions,
-        }
-    }
-
-    /// The leaders of the partitions that are not offline.
-    pub fn known_leaders(&self) -> impl Iterator<Item = (NamedPartition, i32)> {
-        let leader = move |partition: &ClusterPartition| {
-            Some(((self.name.clone(), partition.index), partition.leader?))
-        };
-        self.partitions.iter().filter_map(leader)
-    }
-
-    /// The leaders of the partitions. Fails if one is offline.
-    pub fn leaders(&self) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
-        self.leaders_of(|_| true)
-    }
-
-    /// The leaders of the selected partitions. Fails only if one of these is offline.
-    pub fn leaders_of(
-        &self,
-        is_selected: impl Fn(i32) -> bool,
-    ) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
-        let leader = |partition: &ClusterPartition| match partition.leader {
-            Some(leader) => Ok(((self.name.clone(), partition.index), leader)),
-            None => Err(no_leader(&(self.name.clone(), partition.index))),
-        };
-        self.partitions.iter().filter(|partition| is_selected(partition.index)).map(leader).collect()
-    }
-}
-
-fn no_leader((topic, index): &NamedPartition) -> ClientError {
-    ClientError::Refused {
-        subject: format!("partition {topic}-{index}"),
-        code: ErrorCode::LeaderNotAvailable,
-        why: "it has no leader, because its replicas are offline".into(),
     }
 }
 

@@ -14,7 +14,7 @@ use kafka_protocol::messages::{
     DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
 };
 use kafka_protocol::protocol::StrBytes;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use transport::wire::queues::PartClaim;
 use transport::wire::text;
 
@@ -108,19 +108,25 @@ impl ClusterClient {
         Ok(own.map(|resource| resource.resource_name.to_string()).collect())
     }
 
-    /// The groups that have this dead-letter topic.
-    pub async fn dead_letter_writers(&mut self, topic: &str) -> Vec<String> {
+    /// The groups that have a dead-letter topic, by that topic.
+    pub async fn dead_letter_writers(&mut self) -> BTreeMap<String, Vec<String>> {
         let configured = self.optional().configured(ConfigOwner::Group).await.unwrap_or_default();
-        self.groups_with_setting(&configured, config::DEAD_LETTER_TOPIC, topic).await
+        self.groups_by_setting(&configured, config::DEAD_LETTER_TOPIC).await
     }
 
-    /// Omits the groups whose settings cannot be read.
-    pub async fn groups_with_setting(&mut self, groups: &[String], key: &str, value: &str) -> Vec<String> {
-        let is_wanted =
-            |config: &DescribedConfig| config.name == key && config.value.as_deref() == Some(value);
-        let described = self.optional().each_config(ConfigOwner::Group, groups).await.unwrap_or_default();
-        let found = described.into_iter().filter(|(_, configs)| configs.iter().flatten().any(is_wanted));
-        found.map(|(group, _)| group).collect()
+    /// By the value of this key. Omits the groups whose settings cannot be read.
+    pub async fn groups_by_setting(&mut self, groups: &[String], key: &str) -> BTreeMap<String, Vec<String>> {
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        for (group, configs) in
+            self.optional().each_config(ConfigOwner::Group, groups).await.unwrap_or_default()
+        {
+            if let Some(value) =
+                configs.into_iter().flatten().find(|config| config.name == key).and_then(|it| it.value)
+            {
+                found.entry(value).or_default().push(group);
+            }
+        }
+        found
     }
 
     /// The settings of resources of one kind, in the order of the names.

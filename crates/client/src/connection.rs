@@ -6,13 +6,18 @@ use crate::error::TlsRequired;
 use bytes::{Bytes, BytesMut};
 use common::types::Wall;
 use config::HostPort;
-use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, RequestHeader, ResponseHeader};
+use futures_util::future::select_all;
+use kafka_protocol::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, ProduceRequest, RequestHeader, ResponseHeader,
+};
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 use transport::messages::apis::name_or_key;
 use transport::wire::codec::decode_response;
 use transport::wire::header::COMMAND_CLIENT_ID;
@@ -22,6 +27,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Far below the 10 minutes after which brokers close idle connections by default.
 const MAX_IDLE: Duration = Duration::from_secs(60);
+/// The longest silence of a broker that owes a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// First version with the name and version of the client's software.
 const VERSIONS_WITH_SOFTWARE: i16 = 3;
@@ -36,12 +42,20 @@ pub struct ClientConnection {
     /// The lowest and the highest supported version, by API key.
     pub versions: BTreeMap<i16, (i16, i16)>,
     correlation_id: i32,
+    /// The requests in flight, the oldest first.
+    awaited: VecDeque<SentRequest>,
     is_bootstrap: bool,
-    last_used: Instant,
     /// The end of the login, with a margin. `None` if it does not end.
     expires: Option<Instant>,
     /// Replaces [`RESPONSE_TIMEOUT`] for one request.
     pub(super) next_timeout: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct SentRequest {
+    correlation_id: i32,
+    version: i16,
+    at: Instant,
 }
 
 impl ClientConnection {
@@ -75,8 +89,8 @@ impl ClientConnection {
             client_id: connector.client_id(),
             versions: BTreeMap::new(),
             correlation_id: 0,
+            awaited: VecDeque::new(),
             is_bootstrap,
-            last_used: Instant::now(),
             expires,
             next_timeout: None,
         };
@@ -88,26 +102,26 @@ impl ClientConnection {
 
     /// Whether the broker may close this connection soon, so that a request could be lost.
     pub fn is_stale(&self) -> bool {
-        self.last_used.elapsed() > MAX_IDLE || self.expires.is_some_and(|end| Instant::now() >= end)
+        self.link.moved_at.elapsed() > MAX_IDLE || self.expires.is_some_and(|end| Instant::now() >= end)
     }
 
     /// The end of the broker's certificate. `None` without TLS.
     pub fn certificate_end(&self) -> Option<Wall> {
-        match &self.link {
-            Link::Network(stream) => stream.peer_valid_until(),
-            Link::Process(_) => None,
-        }
+        self.link.certificate_end()
     }
 
     async fn negotiate(&mut self) -> Result<(), ClientError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str(COMMAND_CLIENT_ID))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let mut response = self.exchange(VERSIONS_WITH_SOFTWARE, &request).await?;
+        // Responses to ApiVersions always have the first version of the header.
+        self.queue(VERSIONS_WITH_SOFTWARE, &request)?;
+        let mut response = self.next_body(ApiVersionsRequest::KEY, 0).await?;
         let version = if response.starts_with(&UNSUPPORTED) { 0 } else { VERSIONS_WITH_SOFTWARE };
         if version == 0 {
             // The error response of Kafka before 2.4 lists no versions.
-            response = self.exchange(version, &ApiVersionsRequest::default()).await?;
+            self.queue(version, &ApiVersionsRequest::default())?;
+            response = self.next_body(ApiVersionsRequest::KEY, 0).await?;
         }
         let response: ApiVersionsResponse = decode_response(response, version)
             .map_err(|error| self.malformed(ApiVersionsRequest::KEY, &error))?;
@@ -120,38 +134,85 @@ impl ClientConnection {
 
     /// Sends a request with `newest` as its highest version, and waits for the response.
     pub async fn call<R: Request>(&mut self, newest: i16, request: &R) -> Result<R::Response, ClientError> {
+        // The response to a cancelled call must not pass for this one.
+        self.awaited.clear();
+        self.send(newest, request)?;
+        self.receive::<R>().await
+    }
+
+    /// The highest version of an API that the broker supports, or -1.
+    pub(crate) fn newest_version(&self, key: i16) -> i16 {
+        self.versions.get(&key).map_or(-1, |(_, newest)| *newest)
+    }
+
+    /// Queues a request, which is written during the wait for a response.
+    pub(crate) fn send<R: Request>(&mut self, newest: i16, request: &R) -> Result<(), ClientError> {
         let (min, max) = self.versions.get(&R::KEY).copied().unwrap_or((1, 0));
         let version = newest.min(R::VERSIONS.max).min(max);
         if version < min.max(R::VERSIONS.min) {
             let address = self.address.to_string();
             return Err(ClientError::Unsupported { address, api: name_or_key(R::KEY) });
         }
-        let response = self.exchange(version, request).await?;
+        self.queue(version, request)
+    }
+
+    /// Writes what the socket takes at once. A failure shows again in the wait for the response.
+    pub(crate) fn start_sending(&mut self) {
+        let _ = self.link.poll_send(&mut Context::from_waker(Waker::noop()));
+    }
+
+    /// The response to the oldest request in flight. The wait can be cancelled and resumed.
+    pub(crate) async fn receive<R: Request>(&mut self) -> Result<R::Response, ClientError> {
+        let version = self.awaited.front().map_or(0, |sent| sent.version);
+        let header = if R::KEY == ApiVersionsRequest::KEY { 0 } else { R::Response::header_version(version) };
+        let response = self.next_body(R::KEY, header).await?;
         decode_response(response, version).map_err(|error| self.malformed(R::KEY, &error))
     }
 
-    /// Returns the body of the response.
-    async fn exchange<R: Request>(&mut self, version: i16, request: &R) -> Result<Bytes, ClientError> {
+    /// The first response on any of these connections, with the index of its connection. Earlier ones are preferred.
+    pub(crate) async fn receive_any<R: Request>(
+        connections: Vec<&mut ClientConnection>,
+    ) -> (usize, Result<R::Response, ClientError>) {
+        if connections.is_empty() {
+            return std::future::pending().await;
+        }
+        let (response, index, _) =
+            select_all(connections.into_iter().map(|it| Box::pin(it.receive::<R>()))).await;
+        (index, response)
+    }
+
+    fn queue<R: Request>(&mut self, version: i16, request: &R) -> Result<(), ClientError> {
         let frame = self.frame(version, request).map_err(|_| ClientError::Unsupported {
             address: self.address.to_string(),
             api: format!("{} with these options", name_or_key(R::KEY)),
         })?;
-        // Responses to ApiVersions always have the first version of the header.
-        let header = if R::KEY == ApiVersionsRequest::KEY { 0 } else { R::Response::header_version(version) };
-        self.exchange_frame(R::KEY, frame.freeze(), header).await
+        let at = Instant::now();
+        if self.awaited.is_empty() {
+            self.link.moved_at = at;
+        }
+        self.awaited.push_back(SentRequest { correlation_id: self.correlation_id, version, at });
+        self.link.queue(frame.freeze());
+        Ok(())
     }
 
     /// Does not depend on the API, so that the program has it only once.
-    async fn exchange_frame(&mut self, key: i16, frame: Bytes, header: i16) -> Result<Bytes, ClientError> {
-        let (sent, limit) = (Instant::now(), self.next_timeout.take().unwrap_or(RESPONSE_TIMEOUT));
-        let exchanged = timeout(limit, self.link.exchange(frame)).await;
-        self.last_used = Instant::now();
-        let mut response = match exchanged.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(response) => response,
-            Err(error) => return Err(failed(&self.address, &error, self.close_cause(sent))),
+    async fn next_body(&mut self, key: i16, header: i16) -> Result<Bytes, ClientError> {
+        let Some(&sent) = self.awaited.front() else {
+            return Err(self.malformed(key, &"nothing was requested"));
         };
+        let limit = self.next_timeout.unwrap_or(RESPONSE_TIMEOUT);
+        let received = loop {
+            match timeout_at(self.link.moved_at + limit, poll_fn(|cx| self.link.poll_response(cx))).await {
+                Ok(received) => break received,
+                Err(_) if self.link.moved_at.elapsed() < limit => {}
+                Err(_) => break Err(io::ErrorKind::TimedOut.into()),
+            }
+        };
+        self.awaited.pop_front();
+        self.next_timeout = None;
+        let mut response = received.map_err(|error| failed(&self.address, &error, self.close_cause(sent)))?;
         match ResponseHeader::decode(&mut response, header) {
-            Ok(header) if header.correlation_id == self.correlation_id => Ok(response),
+            Ok(header) if header.correlation_id == sent.correlation_id => Ok(response),
             Ok(_) => Err(self.malformed(key, &"the correlation id does not match the request")),
             Err(error) => Err(self.malformed(key, &error)),
         }
@@ -159,7 +220,7 @@ impl ClientConnection {
 
     /// Encodes a request with its length. Fails if the version lacks a field that is set.
     fn frame<R: Request>(&mut self, version: i16, request: &R) -> Result<BytesMut, String> {
-        self.correlation_id += 1;
+        self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
@@ -167,15 +228,18 @@ impl ClientConnection {
             .with_client_id(Some(StrBytes::from_static_str(self.client_id)));
         let mut frame = BytesMut::from(&[0; 4][..]);
         header.encode(&mut frame, R::header_version(version)).map_err(|error| error.to_string())?;
+        if R::KEY == ProduceRequest::KEY {
+            frame.reserve(request.compute_size(version).map_err(|error| error.to_string())?);
+        }
         request.encode(&mut frame, version).map_err(|error| error.to_string())?;
         let len = frame.len() as u32 - 4;
         frame[..4].copy_from_slice(&len.to_be_bytes());
         Ok(frame)
     }
 
-    fn close_cause(&self, sent: Instant) -> CloseCause {
+    fn close_cause(&self, sent: SentRequest) -> CloseCause {
         if self.is_bootstrap {
-            CloseCause::of(self.correlation_id, sent.elapsed())
+            CloseCause::of(sent.correlation_id, sent.at.elapsed())
         } else {
             CloseCause::Stopped
         }
@@ -194,7 +258,7 @@ fn failed(address: &HostPort, error: &io::Error, cause: CloseCause) -> ClientErr
     let address = address.to_string();
     let why = error.to_string();
     match error.kind() {
-        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
+        io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
             ClientError::Closed { address, cause }
         }
         // From the TLS handshake or the login.

@@ -22,7 +22,7 @@ const TRANSIENT: &[ErrorCode] = &[
 /// The option with which most commands take client settings.
 const CONFIG_OPTION: &str = "--command-config";
 
-#[derive(Debug, Error)]
+#[derive(Clone, Debug, Error)]
 pub enum ClientError {
     #[error("cannot reach {address}: {why}")]
     Unreachable { address: String, why: String },

@@ -1,39 +1,32 @@
-//! Consumer groups: members, committed offsets, and changes of them.
+//! Consumer groups: their members and committed offsets.
 
-use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
+use super::coordinators::{GroupOutcomes, LocatedGroup, check, if_present, only};
 use super::error::ClientError;
-use super::outcomes::ItemOutcomes;
 use bytes::{Buf, Bytes};
 use common::types::ErrorCode;
 use common::types::NamedPartition;
-use kafka_protocol::messages::consumer_group_describe_response::{Assignment, Member};
-use kafka_protocol::messages::describe_groups_response::DescribedGroupMember;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+use kafka_protocol::messages::consumer_group_describe_response::{
+    Assignment, DescribedGroup as NewGroup, Member,
 };
-use kafka_protocol::messages::offset_delete_request::{
-    OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
+use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
+use kafka_protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic};
+use kafka_protocol::messages::offset_fetch_response::{
+    OffsetFetchResponseGroup, OffsetFetchResponsePartition, OffsetFetchResponseTopic,
 };
-use kafka_protocol::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use kafka_protocol::messages::{
-    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DeleteGroupsRequest, DescribeGroupsRequest,
-    FindCoordinatorRequest, GroupId, ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest,
-    OffsetFetchRequest, TopicName,
+    ConsumerGroupDescribeRequest, ConsumerProtocolAssignment, DescribeGroupsRequest, GroupId,
+    ListGroupsRequest, OffsetFetchRequest, OffsetFetchResponse,
 };
-use kafka_protocol::protocol::{Decodable, StrBytes};
+use kafka_protocol::protocol::{Decodable, Request, StrBytes};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::slice::from_ref;
 use transport::wire::tagged;
 
-/// The newest versions that name groups and topics one by one.
-const FIND_COORDINATOR: i16 = 3;
+/// The newest version about one group.
 pub(super) const OFFSET_FETCH: i16 = 7;
-const OFFSET_COMMIT: i16 = 8;
-/// The last version in which a client chooses the time after which offsets expire.
-const OFFSET_COMMIT_WITH_RETENTION: i16 = 4;
-/// 100 years. Kafka adds it to the present time, so that the largest number would overflow.
-const FOR_GOOD_MS: i64 = 100 * 365 * 24 * 60 * 60 * 1000;
+/// The first version with several groups (KIP-709).
+const OFFSET_FETCH_MANY: i16 = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoordinatedGroup {
@@ -53,18 +46,6 @@ impl CoordinatedGroup {
         let is_known = ["", "classic", "consumer"].iter().any(|kind| self.kind.eq_ignore_ascii_case(kind));
         is_known && ["", "consumer"].contains(&&*self.protocol)
     }
-}
-
-/// A group without members whose offsets no queue, mirror or transaction needs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AbandonedGroup {
-    pub group: String,
-    pub coordinator: i32,
-    /// The time since its last commit, or since its last member left.
-    pub unused_for: Duration,
-    pub offsets: i64,
-    /// Its commits span at least half a day.
-    pub is_long_standing: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -138,9 +119,10 @@ impl ClusterClient {
     /// The groups of all brokers, by name.
     pub async fn groups(&mut self) -> Result<Vec<CoordinatedGroup>, ClientError> {
         let mut groups = vec![];
-        for broker in self.brokers.keys().copied().collect::<Vec<_>>() {
-            let response =
-                self.call(Destination::Broker(broker), i16::MAX, &ListGroupsRequest::default()).await?;
+        let requests =
+            Vec::from_iter(self.brokers.keys().map(|broker| (*broker, ListGroupsRequest::default())));
+        for (&(broker, _), response) in requests.iter().zip(self.call_each(i16::MAX, &requests).await) {
+            let response = response?;
             ClientError::check(&format!("broker {broker}"), response.error_code, None)?;
             groups.extend(response.groups.iter().map(|group| CoordinatedGroup {
                 group: group.group_id.to_string(),
@@ -173,85 +155,107 @@ impl ClusterClient {
         Ok(groups)
     }
 
-    pub(super) async fn coordinator(&mut self, group: &str) -> Result<Destination, ClientError> {
-        self.coordinator_id(group).await.map(Destination::Broker)
-    }
-
-    pub(super) async fn coordinator_id(&mut self, group: &str) -> Result<i32, ClientError> {
-        self.require(AclOperation::Describe, AclTarget::Group, &[group.to_owned()]).await?;
-        let request = FindCoordinatorRequest::default().with_key(StrBytes::from_string(group.to_owned()));
-        let response = self.call(Destination::Any, FIND_COORDINATOR, &request).await?;
-        ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
-        Ok(response.node_id.0)
-    }
-
     /// Fails if the group has neither members nor committed offsets.
     pub async fn group(&mut self, group: &str) -> Result<ConsumerGroup, ClientError> {
-        self.retry(async |client| client.describe_group(group).await).await
+        only(self.describe_groups(from_ref(&group.to_owned())).await)
     }
 
-    async fn describe_group(&mut self, group: &str) -> Result<ConsumerGroup, ClientError> {
-        let coordinator = self.coordinator_id(group).await?;
-        let mut found = self.members(Destination::Broker(coordinator), group).await?;
-        if found.state == DEAD
-            && let Some(streams) = self.describe_streams_group(coordinator, group).await?
-        {
-            found = streams.into_consumers();
-        }
-        let offsets = self.group_offsets(Destination::Broker(coordinator), group, None).await?;
-        let GroupOffsets { committed, leader_epochs, earlier, stuck_ms, rebalances } = offsets;
-        if found.state == DEAD && committed.is_empty() {
-            ClientError::check(&subject(group), ErrorCode::GroupIdNotFound.code(), None)?;
-        }
-        Ok(ConsumerGroup { committed, leader_epochs, coordinator, earlier, stuck_ms, rebalances, ..found })
+    /// Like [`ClusterClient::group`]. Only a single group comes with its history.
+    pub async fn describe_groups(&mut self, groups: &[String]) -> GroupOutcomes<ConsumerGroup> {
+        self.at_coordinators(groups, async |client, groups| client.describe_located(groups).await).await
     }
 
-    pub(super) async fn members(
-        &mut self,
-        coordinator: Destination,
-        group: &str,
-    ) -> Result<ConsumerGroup, ClientError> {
-        let request = DescribeGroupsRequest::default().with_groups(vec![id(group)]);
-        let response = self.call(coordinator, i16::MAX, &request).await?;
-        let Some(found) = response.groups.into_iter().next() else { return Ok(ConsumerGroup::dead()) };
-        if found.error_code == ErrorCode::GroupIdNotFound.code() || found.group_state.as_str() == DEAD {
-            return self.new_members(coordinator, group).await;
+    async fn describe_located(&mut self, groups: &[LocatedGroup]) -> GroupOutcomes<ConsumerGroup> {
+        let mut found = self.members(groups).await;
+        for (group, streams) in self.describe_streams_groups(&absent(groups, &found)).await {
+            found.insert(group, streams.map(|streams| streams.map(|it| it.into_consumers())));
         }
-        ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
-        Ok(ConsumerGroup {
-            state: found.group_state.to_string(),
-            protocol_type: found.protocol_type.to_string(),
-            assignor: found.protocol_data.to_string(),
-            members: found.members.iter().map(classic_member).collect(),
-            ..ConsumerGroup::default()
-        })
-    }
-
-    /// The members of a group with the protocol of KIP-848. DescribeGroups does not know them.
-    async fn new_members(
-        &mut self,
-        coordinator: Destination,
-        group: &str,
-    ) -> Result<ConsumerGroup, ClientError> {
-        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![id(group)]);
-        let response = match self.call(coordinator, i16::MAX, &request).await {
-            Ok(response) => response,
-            Err(ClientError::Unsupported { .. }) => return Ok(ConsumerGroup::dead()),
-            Err(error) => return Err(error),
+        let described = Vec::from_iter(
+            groups.iter().filter(|(group, _)| matches!(found.get(group), Some(Ok(_)))).cloned(),
+        );
+        let mut offsets = self.all_offsets(&described).await;
+        let mut complete = |(group, coordinator): &LocatedGroup| {
+            let members = found.remove(group).unwrap_or(Ok(None))?;
+            let GroupOffsets { committed, leader_epochs, earlier, stuck_ms, rebalances } =
+                offsets.remove(group).transpose()?.unwrap_or_default();
+            if members.is_none() && committed.is_empty() {
+                check(group, ErrorCode::GroupIdNotFound.code(), &None)?;
+            }
+            let members = members.unwrap_or_else(ConsumerGroup::dead);
+            Ok(ConsumerGroup {
+                committed,
+                leader_epochs,
+                coordinator: *coordinator,
+                earlier,
+                stuck_ms,
+                rebalances,
+                ..members
+            })
         };
-        let absent = [ErrorCode::GroupIdNotFound.code(), ErrorCode::UnsupportedVersion.code()];
-        let Some(found) = response.groups.into_iter().find(|group| !absent.contains(&group.error_code))
-        else {
-            return Ok(ConsumerGroup::dead());
+        groups.iter().map(|located| (located.0.clone(), complete(located))).collect()
+    }
+
+    /// `None` for a name that is not that of a classic or consumer group.
+    pub(super) async fn members(&mut self, groups: &[LocatedGroup]) -> GroupOutcomes<Option<ConsumerGroup>> {
+        let classic = self.ask_coordinators(
+            groups,
+            i16::MAX,
+            |names| DescribeGroupsRequest::default().with_groups(names),
+            |response, _| {
+                response.groups.iter().map(|found| (found.group_id.clone(), classic_group(found))).collect()
+            },
+        );
+        let mut found = classic.await;
+        // DescribeGroups does not know the groups with the protocol of KIP-848.
+        let others = absent(groups, &found);
+        let newer = self.ask_coordinators(
+            &others,
+            i16::MAX,
+            |names| ConsumerGroupDescribeRequest::default().with_group_ids(names),
+            |response, _| {
+                response.groups.iter().map(|found| (found.group_id.clone(), new_group(found))).collect()
+            },
+        );
+        found.extend(if_present(newer.await));
+        found
+    }
+
+    async fn all_offsets(&mut self, groups: &[LocatedGroup]) -> GroupOutcomes<GroupOffsets> {
+        let takes_many = match groups {
+            [(_, first), _, ..] => {
+                let newest = self.newest_version(Destination::Broker(*first), OffsetFetchRequest::KEY).await;
+                newest.is_ok_and(|newest| newest >= OFFSET_FETCH_MANY)
+            }
+            _ => false,
         };
-        ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
-        Ok(ConsumerGroup {
-            state: found.group_state.to_string(),
-            assignor: found.assignor_name.to_string(),
-            epochs: Some((found.group_epoch, found.assignment_epoch)),
-            members: found.members.iter().map(new_member).collect(),
-            ..ConsumerGroup::default()
-        })
+        if takes_many {
+            let fetched = self.ask_coordinators(
+                groups,
+                OFFSET_FETCH_MANY,
+                |names| {
+                    let group =
+                        |name| OffsetFetchRequestGroup::default().with_group_id(name).with_topics(None);
+                    OffsetFetchRequest::default().with_groups(names.into_iter().map(group).collect())
+                },
+                |response, _| {
+                    response
+                        .groups
+                        .into_iter()
+                        .map(|it| (it.group_id.clone(), GroupOffsets::of_one_among_many(it)))
+                        .collect()
+                },
+            );
+            return fetched.await;
+        }
+        let requests = Vec::from_iter(
+            groups.iter().map(|(group, coordinator)| (*coordinator, offset_request(group, None))),
+        );
+        let responses = self.call_each(OFFSET_FETCH, &requests).await.into_iter().zip(groups);
+        responses
+            .map(|(response, (group, _))| {
+                (group.clone(), response.and_then(|it| GroupOffsets::of(group, it)))
+            })
+            .collect()
     }
 
     pub(super) async fn committed(
@@ -268,21 +272,51 @@ impl ClusterClient {
                 .with_name(transport::wire::text(name.clone()).into())
                 .with_partition_indexes(partitions)
         });
-        let topics = Some(topics.collect());
-        Ok(self.group_offsets(coordinator, group, topics).await?.committed)
+        let response =
+            self.call(coordinator, OFFSET_FETCH, &offset_request(group, Some(topics.collect()))).await?;
+        Ok(GroupOffsets::of(group, response)?.committed)
     }
+}
 
-    async fn group_offsets(
-        &mut self,
-        coordinator: Destination,
-        group: &str,
-        topics: Option<Vec<OffsetFetchRequestTopic>>,
-    ) -> Result<GroupOffsets, ClientError> {
-        let request = OffsetFetchRequest::default()
-            .with_group_id(id(group))
-            .with_topics(topics)
-            .with_unknown_tagged_field(tagged::REBALANCES, Bytes::new());
-        let response = self.call(coordinator, OFFSET_FETCH, &request).await?;
+/// The groups that an earlier request has not found.
+fn absent(groups: &[LocatedGroup], found: &GroupOutcomes<Option<ConsumerGroup>>) -> Vec<LocatedGroup> {
+    groups.iter().filter(|(group, _)| matches!(found.get(group), Some(Ok(None)))).cloned().collect()
+}
+
+fn classic_group(found: &DescribedGroup) -> Result<Option<ConsumerGroup>, ClientError> {
+    if found.error_code == ErrorCode::GroupIdNotFound.code() || found.group_state.as_str() == DEAD {
+        return Ok(None);
+    }
+    check(&found.group_id, found.error_code, &found.error_message)?;
+    Ok(Some(ConsumerGroup {
+        state: found.group_state.to_string(),
+        protocol_type: found.protocol_type.to_string(),
+        assignor: found.protocol_data.to_string(),
+        members: found.members.iter().map(classic_member).collect(),
+        ..ConsumerGroup::default()
+    }))
+}
+
+fn new_group(found: &NewGroup) -> Result<Option<ConsumerGroup>, ClientError> {
+    check(&found.group_id, found.error_code, &found.error_message)?;
+    Ok((found.group_state.as_str() != DEAD).then(|| ConsumerGroup {
+        state: found.group_state.to_string(),
+        assignor: found.assignor_name.to_string(),
+        epochs: Some((found.group_epoch, found.assignment_epoch)),
+        members: found.members.iter().map(new_member).collect(),
+        ..ConsumerGroup::default()
+    }))
+}
+
+fn offset_request(group: &str, topics: Option<Vec<OffsetFetchRequestTopic>>) -> OffsetFetchRequest {
+    OffsetFetchRequest::default()
+        .with_group_id(id(group))
+        .with_topics(topics)
+        .with_unknown_tagged_field(tagged::REBALANCES, Bytes::new())
+}
+
+impl GroupOffsets {
+    fn of(group: &str, response: OffsetFetchResponse) -> Result<GroupOffsets, ClientError> {
         ClientError::check(&subject(group), response.error_code, None)?;
         let rebalances = response.unknown_tagged_fields.get(&tagged::REBALANCES);
         let mut offsets = GroupOffsets {
@@ -310,143 +344,20 @@ impl ClusterClient {
         Ok(offsets)
     }
 
-    /// Commits offsets for a group without members.
-    pub async fn commit(
-        &mut self,
-        group: &str,
-        offsets: &BTreeMap<NamedPartition, i64>,
-    ) -> Result<(), ClientError> {
-        self.send_commit(group, &commit_request(group, offsets)).await
-    }
-
-    /// Likewise, for offsets that do not expire, however long the group is idle.
-    pub async fn commit_for_good(
-        &mut self,
-        group: &str,
-        offsets: &BTreeMap<NamedPartition, i64>,
-    ) -> Result<(), ClientError> {
-        let request = commit_request(group, offsets).with_retention_time_ms(FOR_GOOD_MS);
-        self.send_commit(group, &request).await
-    }
-
-    pub(super) async fn send_commit(
-        &mut self,
-        group: &str,
-        request: &OffsetCommitRequest,
-    ) -> Result<(), ClientError> {
-        let has_retention = request.retention_time_ms >= 0;
-        let version = if has_retention { OFFSET_COMMIT_WITH_RETENTION } else { OFFSET_COMMIT };
-        self.retry(async |client| {
-            let coordinator = client.coordinator(group).await?;
-            let response = client.call(coordinator, version, request).await?;
-            let mut outcomes = ItemOutcomes::default();
-            for topic in &response.topics {
-                for partition in &topic.partitions {
-                    let name = format!("partition {}-{}", topic.name.as_str(), partition.partition_index);
-                    let is_missing = partition.error_code == ErrorCode::UnknownTopicOrPartition.code();
-                    let subject = if is_missing { name.clone() } else { subject(group) };
-                    outcomes.add(name, ClientError::check(&subject, partition.error_code, None));
-                }
-            }
-            outcomes.finish("committed").map(drop)
-        })
-        .await
-    }
-
-    /// Deletes committed offsets. Returns the errors of single partitions.
-    pub async fn delete_offsets(
-        &mut self,
-        group: &str,
-        partitions: &[NamedPartition],
-    ) -> Result<BTreeMap<NamedPartition, ClientError>, ClientError> {
-        let mut topics: BTreeMap<&str, Vec<OffsetDeleteRequestPartition>> = BTreeMap::new();
-        for (topic, partition) in partitions {
-            let partition = OffsetDeleteRequestPartition::default().with_partition_index(*partition);
-            topics.entry(topic).or_default().push(partition);
-        }
-        let topic = |(name, partitions): (&str, Vec<OffsetDeleteRequestPartition>)| {
-            let name = TopicName(StrBytes::from_string(name.to_owned()));
-            OffsetDeleteRequestTopic::default().with_name(name).with_partitions(partitions)
-        };
-        let request = OffsetDeleteRequest::default()
-            .with_group_id(id(group))
-            .with_topics(topics.into_iter().map(topic).collect());
-        let coordinator = self.coordinator(group).await?;
-        let response = self.call(coordinator, i16::MAX, &request).await?;
-        ClientError::check(&subject(group), response.error_code, None)?;
-        let mut errors = BTreeMap::new();
-        for topic in response.topics {
-            for partition in topic.partitions {
-                let place = (topic.name.to_string(), partition.partition_index);
-                let of = format!("partition {}-{}", place.0, place.1);
-                errors.extend(
-                    ClientError::check(&of, partition.error_code, None).err().map(|error| (place, error)),
-                );
-            }
-        }
-        Ok(errors)
-    }
-
-    /// The abandoned groups of all brokers, by coordinator and name.
-    pub async fn abandoned_groups(&mut self) -> Result<Vec<AbandonedGroup>, ClientError> {
-        let request = ListGroupsRequest::default().with_unknown_tagged_field(tagged::UNUSED, Bytes::new());
-        let mut groups = vec![];
-        for coordinator in self.brokers.keys().copied().collect::<Vec<_>>() {
-            let address = format!("broker {coordinator}");
-            let response = self.call(Destination::Broker(coordinator), i16::MAX, &request).await?;
-            ClientError::check(&address, response.error_code, None)?;
-            if !response.unknown_tagged_fields.contains_key(&tagged::UNUSED) {
-                let api = "this command, which needs Drave 0.7.0 or later".into();
-                return Err(ClientError::Unsupported { address, api });
-            }
-            groups.extend(response.groups.iter().filter_map(|listed| {
-                let mut numbers = tagged::decode_numbers(listed.unknown_tagged_fields.get(&tagged::UNUSED)?);
-                let unused_for = Duration::from_millis(numbers.next()?.try_into().ok()?);
-                let group = listed.group_id.to_string();
-                let (offsets, is_long_standing) = (numbers.next()?, numbers.next()? != 0);
-                Some(AbandonedGroup { group, coordinator, unused_for, offsets, is_long_standing })
-            }));
-        }
-        groups.sort_by(|a, b| (a.coordinator, &a.group).cmp(&(b.coordinator, &b.group)));
-        Ok(groups)
-    }
-
-    /// Deletes those of one coordinator's groups that are still abandoned and unused for this time. Returns the number
-    /// of the groups that it spares.
-    ///
-    /// The request goes to the broker that has listed the groups, because another one might ignore the condition.
-    pub async fn prune_groups(
-        &mut self,
-        groups: &[AbandonedGroup],
-        unused_for: Duration,
-        outcomes: &mut ItemOutcomes,
-    ) -> Result<usize, ClientError> {
-        let Some(first) = groups.first() else { return Ok(0) };
-        let ms = i64::try_from(unused_for.as_millis()).unwrap_or(i64::MAX);
-        let request = DeleteGroupsRequest::default()
-            .with_groups_names(groups.iter().map(|it| id(&it.group)).collect())
-            .with_unknown_tagged_field(tagged::UNUSED, tagged::encode_numbers([ms]));
-        let mut spared = 0;
-        for result in self.call(Destination::Broker(first.coordinator), i16::MAX, &request).await?.results {
-            match ErrorCode::from_code(result.error_code) {
-                Some(ErrorCode::NonEmptyGroup) => spared += 1,
-                // It has expired meanwhile.
-                Some(ErrorCode::GroupIdNotFound) => outcomes.add(subject(&result.group_id), Ok(())),
-                _ => outcomes.check(subject(&result.group_id), result.error_code, None),
-            }
-        }
-        Ok(spared)
-    }
-
-    pub async fn delete_group(&mut self, group: &str) -> Result<(), ClientError> {
-        let coordinator = self.coordinator(group).await?;
-        let request = DeleteGroupsRequest::default().with_groups_names(vec![id(group)]);
-        let response = self.call(coordinator, i16::MAX, &request).await?;
-        response.results.iter().try_for_each(|result| {
-            let message =
-                (result.error_code == ErrorCode::NonEmptyGroup.code()).then_some("it has active members");
-            ClientError::check(&subject(group), result.error_code, message)
-        })
+    fn of_one_among_many(found: OffsetFetchResponseGroup) -> Result<GroupOffsets, ClientError> {
+        let topics = found.topics.into_iter().map(|topic| {
+            let partitions = topic.partitions.iter().map(|it| {
+                OffsetFetchResponsePartition::default()
+                    .with_partition_index(it.partition_index)
+                    .with_committed_offset(it.committed_offset)
+                    .with_committed_leader_epoch(it.committed_leader_epoch)
+                    .with_error_code(it.error_code)
+            });
+            OffsetFetchResponseTopic::default().with_partitions(partitions.collect()).with_name(topic.name)
+        });
+        let response =
+            OffsetFetchResponse::default().with_error_code(found.error_code).with_topics(topics.collect());
+        GroupOffsets::of(&found.group_id, response)
     }
 }
 
@@ -488,22 +399,6 @@ fn partitions(assignment: &Assignment) -> Vec<NamedPartition> {
         topic.partitions.iter().map(|partition| (topic.topic_name.to_string(), *partition))
     });
     partitions.collect()
-}
-
-/// A commit without a member.
-pub(super) fn commit_request(group: &str, offsets: &BTreeMap<NamedPartition, i64>) -> OffsetCommitRequest {
-    let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for ((topic, partition), offset) in offsets {
-        let partition = OffsetCommitRequestPartition::default().with_partition_index(*partition);
-        topics.entry(topic).or_default().push(partition.with_committed_offset(*offset));
-    }
-    let topic = |(name, partitions): (&str, Vec<OffsetCommitRequestPartition>)| {
-        let name = TopicName(StrBytes::from_string(name.to_owned()));
-        OffsetCommitRequestTopic::default().with_name(name).with_partitions(partitions)
-    };
-    OffsetCommitRequest::default()
-        .with_group_id(id(group))
-        .with_topics(topics.into_iter().map(topic).collect())
 }
 
 pub(super) fn subject(group: &str) -> String {

@@ -1,13 +1,17 @@
 //! The way of a client to a broker: over the network, or within the process if a broker runs the client.
 
 use crate::error::TlsRequired;
-use bytes::{BufMut, Bytes};
+use bytes::buf::Limit;
+use bytes::{Buf, BufMut, Bytes};
+use common::types::Wall;
 use config::HostPort;
-use std::fmt::Debug;
+use std::collections::VecDeque;
+use std::fmt::{self, Debug};
 use std::io;
-use std::pin::Pin;
-use std::sync::Arc;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use std::pin::{Pin, pin};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::Instant;
 use transport::dialer::{Dialed, Dialer};
 use transport::tls::{Stream, is_alert};
@@ -43,10 +47,27 @@ pub(crate) enum Connector {
     Process(Arc<dyn HostBroker>),
 }
 
-#[derive(Debug)]
-pub(crate) enum Link {
-    Network(Stream),
-    Process(Arc<dyn HostBroker>),
+/// Carries requests, of which several may be in flight. All its state is in its fields, so that a wait for a response
+/// can be cancelled and resumed.
+pub(crate) struct Link {
+    way: Way,
+    /// Frames with their lengths. The first may be partly written.
+    unsent: VecDeque<Bytes>,
+    /// The time at which bytes last moved, or at which the wait for a response began.
+    pub moved_at: Instant,
+}
+
+enum Way {
+    Network(Stream, Incoming),
+    /// Serves one request at a time. The mutex only makes the link `Sync`.
+    Process(Arc<dyn HostBroker>, Mutex<Option<HostAnswer<'static, Bytes>>>),
+}
+
+/// The part of a response that is being read.
+struct Incoming {
+    /// Not zeroed first: all records of a mirror pass through here.
+    bytes: Limit<Vec<u8>>,
+    is_length: bool,
 }
 
 #[derive(Debug)]
@@ -76,41 +97,101 @@ impl Connector {
         let Dialed { stream, expires } = match self {
             Connector::Network(dialer) => dialer.dial_any_broker(address).await?,
             Connector::Process(host) if host.id() == id => {
-                return Ok(OpenLink { link: Link::Process(host.clone()), expires: None });
+                let link = Link::new(Way::Process(host.clone(), Mutex::new(None)));
+                return Ok(OpenLink { link, expires: None });
             }
             Connector::Process(host) => host.dial(id).await?,
         };
-        Ok(OpenLink { link: Link::Network(stream), expires })
+        Ok(OpenLink { link: Link::new(Way::Network(stream, Incoming::length())), expires })
+    }
+}
+
+impl Debug for Link {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Link").finish_non_exhaustive()
     }
 }
 
 impl Link {
-    /// Sends a frame, and returns the response without its length.
-    pub async fn exchange(&mut self, frame: Bytes) -> io::Result<Bytes> {
-        match self {
-            Link::Network(stream) => send_and_receive(stream, &frame).await,
-            Link::Process(host) => host.serve(frame.slice(size_of::<u32>()..)).await,
+    fn new(way: Way) -> Link {
+        Link { way, unsent: VecDeque::new(), moved_at: Instant::now() }
+    }
+
+    /// The end of the broker's certificate. `None` without TLS.
+    pub fn certificate_end(&self) -> Option<Wall> {
+        match &self.way {
+            Way::Network(stream, _) => stream.peer_valid_until(),
+            Way::Process(..) => None,
+        }
+    }
+
+    pub fn queue(&mut self, frame: Bytes) {
+        self.unsent.push_back(frame);
+    }
+
+    /// Writes the queued frames.
+    pub fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Way::Network(stream, _) = &mut self.way else { return Poll::Ready(Ok(())) };
+        while let Some(frame) = self.unsent.front_mut() {
+            frame.advance(ready!(Pin::new(&mut *stream).poll_write(cx, frame))?);
+            self.unsent.pop_front_if(|frame| frame.is_empty());
+            self.moved_at = Instant::now();
+        }
+        Pin::new(stream).poll_flush(cx)
+    }
+
+    /// The next response, without its length. Goes on writing, because a broker whose responses are not read stops
+    /// reading requests.
+    pub fn poll_response(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Bytes>> {
+        let _ = self.poll_send(cx)?;
+        match &mut self.way {
+            Way::Network(stream, incoming) => loop {
+                while incoming.bytes.has_remaining_mut() {
+                    if ready!(pin!(stream.read_buf(&mut incoming.bytes)).poll(cx))? == 0 {
+                        return Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()));
+                    }
+                    self.moved_at = Instant::now();
+                }
+                if let Some(response) = incoming.complete()? {
+                    return Poll::Ready(Ok(response));
+                }
+            },
+            Way::Process(host, serving) => {
+                let serving = serving.get_mut().unwrap_or_else(PoisonError::into_inner);
+                let answer = serving.get_or_insert_with(|| {
+                    let (host, frame) = (host.clone(), self.unsent.pop_front().unwrap_or_default());
+                    Box::pin(async move { host.serve(frame.slice(size_of::<u32>()..)).await })
+                });
+                let response = ready!(answer.as_mut().poll(cx));
+                (*serving, self.moved_at) = (None, Instant::now());
+                Poll::Ready(response)
+            }
         }
     }
 }
 
-async fn send_and_receive(stream: &mut Stream, frame: &[u8]) -> io::Result<Bytes> {
-    stream.write_all(frame).await?;
-    stream.flush().await?;
-    let begin = stream.read_u32().await?;
-    if is_alert(begin.to_be_bytes()) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, TlsRequired));
+impl Incoming {
+    fn length() -> Incoming {
+        Incoming { is_length: true, ..Incoming::body(size_of::<u32>()) }
     }
-    let len = begin as usize;
-    if len > MAX_RESPONSE_BYTES {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, NOT_KAFKA));
+
+    fn body(len: usize) -> Incoming {
+        Incoming { bytes: Vec::with_capacity(len).limit(len), is_length: false }
     }
-    // Not zeroed first: all records of a mirror pass through here.
-    let mut response = Vec::with_capacity(len).limit(len);
-    while response.has_remaining_mut() {
-        if stream.read_buf(&mut response).await? == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+
+    /// Goes on to the next part. Returns the response if this part was its body.
+    fn complete(&mut self) -> io::Result<Option<Bytes>> {
+        if !self.is_length {
+            return Ok(Some(std::mem::replace(self, Incoming::length()).bytes.into_inner().into()));
         }
+        let len = self.bytes.get_ref().as_slice().get_u32();
+        if is_alert(len.to_be_bytes()) {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, TlsRequired));
+        }
+        if len as usize > MAX_RESPONSE_BYTES {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, NOT_KAFKA));
+        }
+        *self = Incoming::body(len as usize);
+        Ok(None)
     }
-    Ok(response.into_inner().into())
 }

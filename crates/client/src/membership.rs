@@ -9,7 +9,8 @@
 
 use super::cluster::{ClusterClient, Destination};
 use super::error::ClientError;
-use super::groups::{assigned, commit_request, id, subject};
+use super::group_changes::commit_request;
+use super::groups::{assigned, id, subject};
 use super::retries::{self, FAILOVER_TIME, RetryBudget};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use common::types::ErrorCode;

@@ -1,6 +1,6 @@
 //! The offsets of partitions.
 
-use super::cluster::{ClusterClient, Destination};
+use super::cluster::ClusterClient;
 use super::error::ClientError;
 use super::outcomes::ItemOutcomes;
 use bytes::Bytes;
@@ -228,7 +228,7 @@ impl ClusterClient {
             asked.unknown_tagged_fields = fields(place);
             by_leader.entry(*leader).or_default().entry(&place.0).or_default().push(asked);
         }
-        let mut found = vec![];
+        let mut requests = vec![];
         for (leader, topics) in by_leader {
             let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
                 let name = TopicName(StrBytes::from_string(name.to_owned()));
@@ -239,8 +239,11 @@ impl ClusterClient {
                 .with_isolation_level(i8::from(at == OffsetAt::StableEnd))
                 .with_topics(topics.into_iter().map(topic).collect())
                 .with_timeout_ms(TIMEOUT_MS);
-            let response = self.call(Destination::Broker(leader), i16::MAX, &request).await?;
-            for topic in response.topics {
+            requests.push((leader, request));
+        }
+        let mut found = vec![];
+        for response in self.call_each(i16::MAX, &requests).await {
+            for topic in response?.topics {
                 for partition in topic.partitions {
                     found.push(((topic.name.to_string(), partition.partition_index), partition));
                 }
@@ -260,35 +263,56 @@ impl ClusterClient {
         for topic in &topics {
             leaders.extend(topic.leaders_of(|index| before.contains_key(&(topic.name.clone(), index)))?);
         }
+        leaders.sort_by_key(|(_, leader)| *leader);
+        let led = Vec::from_iter(leaders.chunk_by(|a, b| a.1 == b.1));
+        let requests = Vec::from_iter(led.iter().map(|own| (own[0].1, deletion_request(own, before))));
         let mut starts = BTreeMap::new();
         let mut outcomes = ItemOutcomes::default();
-        for (place, leader) in &leaders {
-            let partition = DeleteRecordsPartition::default().with_partition_index(place.1);
-            let topic = DeleteRecordsTopic::default()
-                .with_name(TopicName(StrBytes::from_string(place.0.clone())))
-                .with_partitions(vec![partition.with_offset(before[place])]);
-            let request =
-                DeleteRecordsRequest::default().with_topics(vec![topic]).with_timeout_ms(TIMEOUT_MS);
-            let subject = format!("partition {}-{}", place.0, place.1);
-            let response = match self.call(Destination::Broker(*leader), i16::MAX, &request).await {
-                Ok(response) => response,
-                Err(error) => {
-                    outcomes.add(subject, Err(error));
-                    break;
+        for ((leader, _), response) in requests.iter().zip(self.call_each(i16::MAX, &requests).await) {
+            let response = response.unwrap_or_else(|error| {
+                outcomes.add(format!("broker {leader}"), Err(error));
+                Default::default()
+            });
+            for topic in response.topics {
+                for partition in topic.partitions {
+                    let place = (topic.name.to_string(), partition.partition_index);
+                    if partition.error_code == ErrorCode::PolicyViolation.code() {
+                        outcomes.check(
+                            format!("topic {}", place.0),
+                            partition.error_code,
+                            Some(NOT_DELETABLE),
+                        );
+                    } else {
+                        outcomes.check(
+                            format!("partition {}-{}", place.0, place.1),
+                            partition.error_code,
+                            None,
+                        );
+                    }
+                    starts.insert(place, partition.low_watermark);
                 }
-            };
-            for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-                if partition.error_code == ErrorCode::PolicyViolation.code() {
-                    outcomes.check(format!("topic {}", place.0), partition.error_code, Some(NOT_DELETABLE));
-                } else {
-                    outcomes.check(subject.clone(), partition.error_code, None);
-                }
-                starts.insert(place.clone(), partition.low_watermark);
             }
         }
         outcomes.finish("records deleted")?;
         Ok(starts)
     }
+}
+
+/// The partitions of each topic are adjacent.
+fn deletion_request(
+    partitions: &[(NamedPartition, i32)],
+    before: &BTreeMap<NamedPartition, i64>,
+) -> DeleteRecordsRequest {
+    let partition = |(place, _): &(NamedPartition, i32)| {
+        DeleteRecordsPartition::default().with_partition_index(place.1).with_offset(before[place])
+    };
+    let topics = partitions.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|same| {
+        let ((name, _), _) = &same[0];
+        DeleteRecordsTopic::default()
+            .with_name(TopicName(StrBytes::from_string(name.clone())))
+            .with_partitions(same.iter().map(partition).collect())
+    });
+    DeleteRecordsRequest::default().with_topics(topics.collect()).with_timeout_ms(TIMEOUT_MS)
 }
 
 #[cfg(test)]

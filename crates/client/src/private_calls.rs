@@ -6,7 +6,7 @@ use super::error::ClientError;
 use bytes::Bytes;
 use common::mirror::{MirrorChangeRequest, MirrorReport, MirrorRequest};
 use common::types::{ErrorCode, Uuid};
-use kafka_protocol::messages::DescribeClusterRequest;
+use kafka_protocol::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use placement::report::{BalancerReport, BalancerRequest};
 use schema::registry::{RegistryRequest, RegistryResponse};
 use serde::de::DeserializeOwned;
@@ -147,9 +147,26 @@ impl ClusterClient {
         self.ask_lowest_broker(tagged::MIRROR, field, compares.then_some(COMPARISON_TIMEOUT)).await
     }
 
-    pub async fn ask_registry(&mut self, request: &RegistryRequest) -> Result<RegistryResponse, ClientError> {
-        self.ask_lowest_broker(tagged::SCHEMA_REQUEST, serde_json::to_vec(request).unwrap_or_default(), None)
-            .await
+    /// Sends all requests at once, to the lowest broker that the last metadata has named.
+    pub async fn ask_registry(
+        &mut self,
+        requests: &[RegistryRequest],
+    ) -> Vec<Result<RegistryResponse, ClientError>> {
+        let (node, tag) = (self.lowest_broker(), tagged::SCHEMA_REQUEST);
+        let mut calls = vec![];
+        for request in requests {
+            let field = serde_json::to_vec(request).unwrap_or_default();
+            calls
+                .push((node, DescribeClusterRequest::default().with_unknown_tagged_field(tag, field.into())));
+        }
+        let responses = self.call_each(i16::MAX, &calls).await.into_iter();
+        responses
+            .map(|it| serde_json::from_slice(&field_of(it, node, tag)?).map_err(|_| malformed(node)))
+            .collect()
+    }
+
+    fn lowest_broker(&self) -> i32 {
+        self.brokers.keys().next().copied().unwrap_or(self.controller)
     }
 
     /// The secret with which a SCRAM user signs SQS requests.
@@ -186,7 +203,7 @@ impl ClusterClient {
     ) -> Result<T, ClientError> {
         // Updates the brokers that serve clients.
         self.topics(&[]).await?;
-        let node = self.brokers.keys().next().copied().unwrap_or(self.controller);
+        let node = self.lowest_broker();
         if let Some(limit) = limit {
             self.set_next_timeout(node, limit).await?;
         }
@@ -195,24 +212,32 @@ impl ClusterClient {
     }
 
     async fn exchange_field(&mut self, node: i32, tag: i32, field: Bytes) -> Result<Bytes, ClientError> {
-        let unsupported = || ClientError::Unsupported {
-            address: format!("node {node}"),
-            api: "this command, which needs Drave 0.4.0 or later".into(),
-        };
         let request = DescribeClusterRequest::default().with_unknown_tagged_field(tag, field);
-        let response = match self.call(Destination::Broker(node), i16::MAX, &request).await {
-            Err(ClientError::Unsupported { .. }) => return Err(unsupported()),
-            response => response?,
-        };
-        let subject = match ErrorCode::from_code(response.error_code) {
-            // A controller has ignored the field.
-            Some(ErrorCode::MismatchedEndpointType) => return Err(unsupported()),
-            Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => "the topic".to_owned(),
-            _ => format!("node {node}"),
-        };
-        ClientError::check(&subject, response.error_code, response.error_message.as_deref())?;
-        response.unknown_tagged_fields.get(&tag).cloned().ok_or_else(unsupported)
+        field_of(self.call(Destination::Broker(node), i16::MAX, &request).await, node, tag)
     }
+}
+
+fn field_of(
+    response: Result<DescribeClusterResponse, ClientError>,
+    node: i32,
+    tag: i32,
+) -> Result<Bytes, ClientError> {
+    let unsupported = || ClientError::Unsupported {
+        address: format!("node {node}"),
+        api: "this command, which needs Drave 0.4.0 or later".into(),
+    };
+    let response = match response {
+        Err(ClientError::Unsupported { .. }) => return Err(unsupported()),
+        response => response?,
+    };
+    let subject = match ErrorCode::from_code(response.error_code) {
+        // A controller has ignored the field.
+        Some(ErrorCode::MismatchedEndpointType) => return Err(unsupported()),
+        Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId) => "the topic".to_owned(),
+        _ => format!("node {node}"),
+    };
+    ClientError::check(&subject, response.error_code, response.error_message.as_deref())?;
+    response.unknown_tagged_fields.get(&tag).cloned().ok_or_else(unsupported)
 }
 
 fn malformed(node: i32) -> ClientError {

@@ -222,7 +222,8 @@ async fn shared_dead_letters(
     topic: &PlannedResource,
     group: &str,
 ) -> Option<String> {
-    let mut others = cluster.dead_letter_writers(topic.exists.then_some(&topic.name)?).await;
+    let name = topic.exists.then_some(&topic.name)?;
+    let mut others = cluster.dead_letter_writers().await.remove(name)?;
     others.retain(|other| other != group);
     (!others.is_empty()).then(|| {
         format!(

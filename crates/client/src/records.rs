@@ -1,4 +1,4 @@
-//! Reads and writes records.
+//! Fetches records, and unpacks them.
 
 use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
@@ -9,28 +9,26 @@ use common::types::ErrorCode;
 use common::types::NamedPartition;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{
-    BrokerId, FetchRequest, FetchResponse, InitProducerIdRequest, ProduceRequest, TopicName,
-};
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
-use storage::batch::{BatchError, BatchHeader, ProducerFields, RawBatch, TimestampType, batches, records};
+use storage::batch::{BatchError, BatchHeader, RawBatch, TimestampType, batches, records};
 use tokio::time::sleep;
+use uuid::Uuid;
 
-/// The newest versions with topic names instead of topic ids.
-const FETCH: i16 = 12;
-const PRODUCE: i16 = 12;
+/// The newest version with topic names instead of topic ids.
+pub(super) const FETCH_BY_NAME: i16 = 12;
 const FETCH_BYTES: i32 = 50 << 20;
 pub(super) const PARTITION_BYTES: i32 = 1 << 20;
 /// Decompressed bytes of one batch.
 pub(super) const MAX_BATCH_BYTES: usize = storage::batch::MAX_DECOMPRESSED_BYTES;
-const PRODUCE_TIMEOUT_MS: i32 = 30_000;
 
+/// Its bytes are parts of a whole batch or response, which they keep in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumedRecord {
-    pub topic: String,
+    pub topic: Arc<str>,
     pub partition: i32,
     pub offset: i64,
     /// Milliseconds since the epoch.
@@ -53,7 +51,21 @@ pub enum BatchTransaction {
     Unstable,
 }
 
+/// The batches of a partition in a response that are not unpacked yet.
+#[derive(Debug)]
+pub(super) struct FetchedPartition {
+    pub place: NamedPartition,
+    batches: Bytes,
+    aborted: AbortedTransactions,
+    /// The offset of the next record to unpack.
+    pub position: i64,
+}
+
 impl ConsumedRecord {
+    pub fn place(&self) -> NamedPartition {
+        (self.topic.to_string(), self.partition)
+    }
+
     pub fn raw_headers(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> + Clone {
         self.headers.iter().map(|(name, value)| (name.as_bytes(), value.as_deref()))
     }
@@ -80,37 +92,38 @@ impl ClusterClient {
         committed: bool,
     ) -> Result<Vec<ConsumedRecord>, ClientError> {
         let response = self.send_fetch(leader, positions, wait, committed).await?;
-        let max_bytes = self.max_batch_bytes();
         let mut read = vec![];
+        for mut fetched in self.fetched_partitions(response, positions)? {
+            while fetched.unpack_next(&mut read, self.max_batch_bytes())?.is_some() {}
+            positions.insert(fetched.place, fetched.position);
+        }
+        Ok(read)
+    }
+
+    /// The partitions of a response that have records. Fails if any has an error.
+    pub(super) fn fetched_partitions(
+        &mut self,
+        response: FetchResponse,
+        positions: &BTreeMap<NamedPartition, i64>,
+    ) -> Result<Vec<FetchedPartition>, ClientError> {
+        let mut fetched = vec![];
         for topic in response.responses {
             for partition in topic.partitions {
                 let place = (topic.topic.to_string(), partition.partition_index);
-                let subject = format!("partition {}-{}", place.0, place.1);
-                ClientError::check(&subject, partition.error_code, None)?;
-                let was_served = partition.records.as_ref().is_some_and(|bytes| !bytes.is_empty());
-                let has_backlog = positions.get(&place).is_some_and(|at| *at < partition.high_watermark);
-                self.fetch_order.update(
-                    self.turns.entry(place.clone()).or_default(),
-                    was_served,
-                    has_backlog,
-                );
-                let mut aborted = AbortedTransactions::new(partition.aborted_transactions.as_deref());
-                if let (Some(bytes), Some(position)) = (partition.records, positions.get_mut(&place)) {
-                    for batch in whole_batches(&bytes) {
-                        let outcome = match batch {
-                            Ok(batch) if aborted.contain(&batch.header) => {
-                                *position = batch.header.last_offset() + 1;
-                                continue;
-                            }
-                            Ok(batch) => read_limited(&place, &batch, position, &mut read, max_bytes),
-                            Err(error) => Err(error.to_string()),
-                        };
-                        outcome.map_err(|why| malformed_fetch(&subject, why))?;
-                    }
+                if partition.error_code != 0 {
+                    ClientError::check(&subject(&place), partition.error_code, None)?;
+                }
+                let Some(&position) = positions.get(&place) else { continue };
+                let batches = partition.records.unwrap_or_default();
+                let turn = self.turns.entry(place.clone()).or_default();
+                self.fetch_order.update(turn, !batches.is_empty(), position < partition.high_watermark);
+                if !batches.is_empty() {
+                    let aborted = AbortedTransactions::new(partition.aborted_transactions.as_deref());
+                    fetched.push(FetchedPartition { place, batches, aborted, position });
                 }
             }
         }
-        Ok(read)
+        Ok(fetched)
     }
 
     /// The next batches from `offset` on, as they are stored, also those of transactions. The first one may begin
@@ -170,16 +183,30 @@ impl ClusterClient {
     ) -> Result<(Vec<RawBatch>, PartitionData), ClientError> {
         let positions = BTreeMap::from_iter([(place.clone(), offset)]);
         let response = self.send_fetch(leader, &positions, Duration::ZERO, committed).await?;
-        let subject = format!("partition {}-{}", place.0, place.1);
-        let mut partition =
-            response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
-        ClientError::check(&subject, partition.error_code, None)?;
-        let mut read = vec![];
-        for batch in whole_batches(&partition.records.take().unwrap_or_default()) {
-            let batch = batch.and_then(|batch| batch.check_crc().map(|()| batch));
-            read.push(batch.map_err(|error| malformed_fetch(&subject, error.to_string()))?);
+        only_partition(response, place)
+    }
+
+    /// Makes one attempt to fetch each partition from its leader and offset, with all requests in flight at once.
+    pub async fn fetch_each(
+        &mut self,
+        wanted: &[(NamedPartition, i32, i64)],
+        max_bytes: i32,
+    ) -> Vec<Result<Vec<RawBatch>, ClientError>> {
+        let topics = BTreeSet::from_iter(wanted.iter().map(|((topic, _), ..)| topic.clone()));
+        if let Err(error) = self.require(AclOperation::Read, AclTarget::Topic, &Vec::from_iter(topics)).await
+        {
+            return vec![Err(error); wanted.len()];
         }
-        Ok((read, partition))
+        let requests = Vec::from_iter(wanted.iter().map(|(place, leader, offset)| {
+            let position = BTreeMap::from_iter([(place.clone(), *offset)]);
+            (
+                *leader,
+                self.fetch_request(&position, &BTreeMap::new(), Duration::ZERO, false)
+                    .with_max_bytes(max_bytes),
+            )
+        }));
+        let responses = self.call_each(FETCH_BY_NAME, &requests).await.into_iter().zip(wanted);
+        responses.map(|(response, (place, ..))| Ok(only_partition(response?, place)?.0)).collect()
     }
 
     async fn send_fetch(
@@ -193,6 +220,32 @@ impl ClusterClient {
             let topics = Vec::from_iter(positions.keys().map(|(topic, _)| topic.clone()));
             self.require(AclOperation::Read, AclTarget::Topic, &topics).await?;
         }
+        let request =
+            self.fetch_request(positions, &BTreeMap::new(), wait, committed).with_max_bytes(FETCH_BYTES);
+        let mut budget = RetryBudget::new(REPAIR_TIME);
+        loop {
+            let response = self.call(Destination::Broker(leader), FETCH_BY_NAME, &request).await?;
+            let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            let is_empty = partitions.all(|read| read.records.as_ref().is_none_or(Bytes::is_empty));
+            // A throttled response is empty (KIP-219). The console limits the time of the whole request.
+            if response.throttle_time_ms > 0 && is_empty && self.is_within_broker() {
+                sleep(Duration::from_millis(response.throttle_time_ms as u64)).await;
+            } else if budget.allows_retry() && reports_damage(&response) {
+                budget.wait().await;
+            } else {
+                return Ok(response);
+            }
+        }
+    }
+
+    /// Names a topic by its id if `ids` has it.
+    pub(super) fn fetch_request(
+        &self,
+        positions: &BTreeMap<NamedPartition, i64>,
+        ids: &BTreeMap<String, Uuid>,
+        wait: Duration,
+        committed: bool,
+    ) -> FetchRequest {
         let mut wanted = Vec::from_iter(positions);
         wanted.sort_by_cached_key(|(place, _)| self.turns.get(*place).copied().unwrap_or_default());
         let partition = |(place, offset): &(&NamedPartition, &i64)| {
@@ -203,105 +256,69 @@ impl ClusterClient {
         };
         let topics = wanted.chunk_by(|(a, _), (b, _)| a.0 == b.0).map(|same| {
             let ((name, _), _) = same[0];
-            let name = TopicName(StrBytes::from_string(name.clone()));
-            FetchTopic::default().with_topic(name).with_partitions(same.iter().map(partition).collect())
+            let topic = FetchTopic::default().with_partitions(same.iter().map(partition).collect());
+            match ids.get(name) {
+                Some(id) => topic.with_topic_id(*id),
+                None => topic.with_topic(TopicName(StrBytes::from_string(name.clone()))),
+            }
         });
-        let request = FetchRequest::default()
+        FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_max_wait_ms(wait.as_millis() as i32)
             .with_min_bytes(1)
-            .with_max_bytes(FETCH_BYTES)
             .with_isolation_level(i8::from(committed))
-            .with_topics(topics.collect());
-        let mut budget = RetryBudget::new(REPAIR_TIME);
-        loop {
-            let response = self.call(Destination::Broker(leader), FETCH, &request).await?;
-            let partitions = || response.responses.iter().flat_map(|topic| &topic.partitions);
-            let is_empty = partitions().all(|read| read.records.as_ref().is_none_or(Bytes::is_empty));
-            // A throttled response is empty (KIP-219). The console limits the time of the whole request.
-            if response.throttle_time_ms > 0 && is_empty && self.is_within_broker() {
-                sleep(Duration::from_millis(response.throttle_time_ms as u64)).await;
-            } else if budget.allows_retry()
-                && partitions().any(|read| read.error_code == ErrorCode::KafkaStorageError.code())
-            {
-                budget.wait().await;
-            } else {
-                return Ok(response);
-            }
+            .with_topics(topics.collect())
+    }
+}
+
+impl FetchedPartition {
+    /// The offset after its last whole batch.
+    pub fn end(&self) -> i64 {
+        let last = whole_batches(&self.batches).map_while(Result::ok).last();
+        last.map_or(self.position, |batch| batch.header.next_offset().max(self.position))
+    }
+
+    /// Adds the records of the next batch, and returns their size. `None` after the last batch.
+    pub fn unpack_next(
+        &mut self,
+        read: &mut Vec<ConsumedRecord>,
+        max_bytes: usize,
+    ) -> Result<Option<usize>, ClientError> {
+        let Some(batch) = whole_batches(&self.batches).next() else { return Ok(None) };
+        let batch = batch.map_err(|error| malformed_fetch(&self.place, error.to_string()))?;
+        self.batches = self.batches.slice(batch.bytes.len()..);
+        if self.aborted.contain(&batch.header) {
+            self.position = self.position.max(batch.header.next_offset());
+            return Ok(Some(0));
         }
+        let size = read_limited(&self.place, &batch, &mut self.position, read, max_bytes);
+        size.map(Some).map_err(|why| malformed_fetch(&self.place, why))
     }
+}
 
-    /// A new producer id for idempotent batches.
-    pub async fn new_producer(&mut self) -> Result<ProducerFields, ClientError> {
-        let request = InitProducerIdRequest::default().with_transactional_id(None);
-        self.retry(async |client| {
-            let response = client.call(Destination::Any, i16::MAX, &request).await?;
-            ClientError::check("new producer id", response.error_code, None)?;
-            let id = response.producer_id.0;
-            let epoch = response.producer_epoch;
-            Ok(ProducerFields { id, epoch, base_sequence: 0 })
-        })
-        .await
+fn only_partition(
+    response: FetchResponse,
+    place: &NamedPartition,
+) -> Result<(Vec<RawBatch>, PartitionData), ClientError> {
+    let mut partition =
+        response.responses.into_iter().flat_map(|topic| topic.partitions).next().unwrap_or_default();
+    ClientError::check(&subject(place), partition.error_code, None)?;
+    let mut read = vec![];
+    for batch in whole_batches(&partition.records.take().unwrap_or_default()) {
+        let batch = batch.and_then(|batch| batch.check_crc().map(|()| batch));
+        read.push(batch.map_err(|error| malformed_fetch(place, error.to_string()))?);
     }
+    Ok((read, partition))
+}
 
-    /// Appends a batch with acks=all, also if the partition has moved to another broker than `leader`. Returns the
-    /// offset of its first record.
-    pub async fn produce(
-        &mut self,
-        to: &NamedPartition,
-        leader: i32,
-        batch: Bytes,
-    ) -> Result<i64, ClientError> {
-        self.produce_tagged(to, leader, batch, None).await
-    }
+/// A repair, or another leader, can end this error.
+pub(super) fn reports_damage(response: &FetchResponse) -> bool {
+    let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.any(|read| read.error_code == ErrorCode::KafkaStorageError.code())
+}
 
-    /// `tag` is that of an empty field of the partition.
-    pub(super) async fn produce_tagged(
-        &mut self,
-        to: &NamedPartition,
-        leader: i32,
-        batch: Bytes,
-        tag: Option<i32>,
-    ) -> Result<i64, ClientError> {
-        match self.append(to, leader, batch.clone(), tag).await {
-            Err(error) if error.is_transient() => {
-                self.retry(async |client| {
-                    let current = client.with_current_leaders(&[(to.clone(), leader)]).await?;
-                    client.append(to, current[0].1, batch.clone(), tag).await
-                })
-                .await
-            }
-            outcome => outcome,
-        }
-    }
-
-    async fn append(
-        &mut self,
-        to: &NamedPartition,
-        leader: i32,
-        batch: Bytes,
-        tag: Option<i32>,
-    ) -> Result<i64, ClientError> {
-        let (topic, partition) = to;
-        let mut data = PartitionProduceData::default().with_index(*partition).with_records(Some(batch));
-        data.unknown_tagged_fields.extend(tag.map(|tag| (tag, Bytes::new())));
-        let name = TopicName(StrBytes::from_string(topic.clone()));
-        let data = TopicProduceData::default().with_name(name).with_partition_data(vec![data]);
-        let request = ProduceRequest::default()
-            .with_acks(-1)
-            .with_timeout_ms(PRODUCE_TIMEOUT_MS)
-            .with_topic_data(vec![data]);
-        let response = self.call(Destination::Broker(leader), PRODUCE, &request).await?;
-        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
-        let subject = format!("partition {topic}-{partition}");
-        let appended = partitions.next().ok_or_else(|| ClientError::Malformed {
-            address: subject.clone(),
-            api: "Produce".into(),
-            why: "it contains no partition".into(),
-        })?;
-        ClientError::check(&subject, appended.error_code, appended.error_message.as_deref())?;
-        Ok(appended.base_offset)
-    }
+pub(super) fn subject((topic, index): &NamedPartition) -> String {
+    format!("partition {topic}-{index}")
 }
 
 /// The batches of a response, which may end within a batch, but not within the first.
@@ -309,8 +326,8 @@ pub(super) fn whole_batches(bytes: &Bytes) -> impl Iterator<Item = Result<RawBat
     batches(bytes).take_while(|batch| !matches!(batch, Err(BatchError::Short { .. })))
 }
 
-fn malformed_fetch(subject: &str, why: String) -> ClientError {
-    ClientError::Malformed { address: subject.to_owned(), api: "Fetch".into(), why }
+fn malformed_fetch(place: &NamedPartition, why: String) -> ClientError {
+    ClientError::Malformed { address: subject(place), api: "Fetch".into(), why }
 }
 
 /// The aborted transactions of a partition, while its batches are read in order.
@@ -350,35 +367,40 @@ pub fn read_batch(
     position: &mut i64,
     read: &mut Vec<ConsumedRecord>,
 ) -> Result<(), String> {
-    read_limited(place, batch, position, read, MAX_BATCH_BYTES)
+    read_limited(place, batch, position, read, MAX_BATCH_BYTES).map(drop)
 }
 
+/// Returns the decompressed size.
 fn read_limited(
     (topic, partition): &NamedPartition,
     batch: &RawBatch,
     position: &mut i64,
     read: &mut Vec<ConsumedRecord>,
     max_bytes: usize,
-) -> Result<(), String> {
+) -> Result<usize, String> {
+    let mut size = 0;
     if !batch.header.attributes.is_control() {
         batch.check_crc().map_err(|error| error.to_string())?;
-        let copy = |bytes: Option<&[u8]>| bytes.map(Bytes::copy_from_slice);
         let found = records(batch, max_bytes).map_err(|error| error.to_string())?;
+        size = found.data().len();
+        let share = |bytes: Option<&[u8]>| bytes.map(|bytes| found.data().slice_ref(bytes));
+        let shared_name = read.last().map(|last| &last.topic).filter(|name| ***name == **topic);
+        let topic = shared_name.cloned().unwrap_or_else(|| topic.as_str().into());
         for record in found.iter() {
             let record = record.map_err(|error| error.to_string())?;
             if record.offset < *position {
                 continue;
             }
             let headers =
-                record.headers.map(|(key, value)| (String::from_utf8_lossy(key).into_owned(), copy(value)));
+                record.headers.map(|(key, value)| (String::from_utf8_lossy(key).into_owned(), share(value)));
             read.push(ConsumedRecord {
                 topic: topic.clone(),
                 partition: *partition,
                 offset: record.offset,
                 timestamp: record.timestamp,
                 timestamp_type: batch.header.attributes.timestamp_type(),
-                key: copy(record.key),
-                value: copy(record.value),
+                key: share(record.key),
+                value: share(record.value),
                 headers: headers.collect(),
                 deliveries: None,
                 is_transactional: batch.header.attributes.is_transactional(),
@@ -386,7 +408,7 @@ fn read_limited(
         }
     }
     *position = (*position).max(batch.header.last_offset() + 1);
-    Ok(())
+    Ok(size)
 }
 
 /// The partition for a key, as Java clients choose it.

@@ -15,6 +15,7 @@ pub(super) fn backoff() -> RetryBackoff {
 }
 
 /// A back-off that ends. Only its pauses count, so that an attempt that was slow is repeated too.
+#[derive(Debug)]
 pub(super) struct RetryBudget {
     backoff: RetryBackoff,
     remaining: Duration,

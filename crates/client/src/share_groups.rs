@@ -1,6 +1,7 @@
 //! Share groups (KIP-932): members, start offsets, and changes of them.
 
-use super::cluster::{ClusterClient, Destination};
+use super::cluster::ClusterClient;
+use super::coordinators::{GroupOutcomes, LocatedGroup, check, if_present, only};
 use super::error::ClientError;
 use super::groups::{DEAD, GroupConsumer, id, subject};
 use super::outcomes::ItemOutcomes;
@@ -13,7 +14,9 @@ use transport::messages::alter_share_group_offsets_request::{
 use transport::messages::delete_share_group_offsets_request::DeleteShareGroupOffsetsRequestTopic;
 use transport::messages::delete_share_group_offsets_response::DeleteShareGroupOffsetsResponseTopic as DeletedTopic;
 use transport::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
-use transport::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition;
+use transport::messages::describe_share_group_offsets_response::{
+    DescribeShareGroupOffsetsResponseGroup, DescribeShareGroupOffsetsResponsePartition,
+};
 use transport::messages::share_group_describe_response::{DescribedGroup, Member};
 use transport::messages::{
     AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
@@ -21,9 +24,6 @@ use transport::messages::{
 };
 use transport::wire::tagged::{SHARE_OUTCOMES, SHARE_PROGRESS, decode_numbers};
 use transport::wire::text;
-
-/// The errors for a name that is not that of a share group, or for a cluster without share groups.
-const ABSENT: &[ErrorCode] = &[ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedShareGroup {
@@ -54,24 +54,35 @@ pub struct SharedOffsets {
 impl ClusterClient {
     /// `None` if there is no share group with this name.
     pub async fn share_group(&mut self, group: &str) -> Result<Option<DescribedShareGroup>, ClientError> {
-        let described = self.retry(async |client| client.describe_share_group(group).await).await;
-        match described {
-            Err(ClientError::Unsupported { .. }) => Ok(None),
-            Err(error) if error.code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
-            described => Ok(described?.filter(|group| group.state != DEAD)),
-        }
+        only(self.describe_share_groups(&[group.to_owned()]).await)
     }
 
-    async fn describe_share_group(
+    pub async fn describe_share_groups(
         &mut self,
-        group: &str,
-    ) -> Result<Option<DescribedShareGroup>, ClientError> {
-        let coordinator = self.coordinator_id(group).await?;
-        let request = ShareGroupDescribeRequest::default().with_group_ids(vec![id(group)]);
-        let response = self.call(Destination::Broker(coordinator), i16::MAX, &request).await?;
-        let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
-        ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
-        Ok(Some(DescribedShareGroup::of(&found, coordinator)))
+        groups: &[String],
+    ) -> GroupOutcomes<Option<DescribedShareGroup>> {
+        if_present(
+            self.at_coordinators(groups, async |client, groups| client.describe_shared(groups).await).await,
+        )
+    }
+
+    async fn describe_shared(
+        &mut self,
+        groups: &[LocatedGroup],
+    ) -> GroupOutcomes<Option<DescribedShareGroup>> {
+        let described = self.ask_coordinators(
+            groups,
+            i16::MAX,
+            |names| ShareGroupDescribeRequest::default().with_group_ids(names),
+            |response, coordinator| {
+                let outcome = |it: &DescribedGroup| {
+                    check(&it.group_id, it.error_code, &it.error_message)?;
+                    Ok((it.group_state.as_str() != DEAD).then(|| DescribedShareGroup::of(it, coordinator)))
+                };
+                response.groups.iter().map(|it| (it.group_id.clone(), outcome(it))).collect()
+            },
+        );
+        described.await
     }
 
     /// The partitions that a share group reads.
@@ -79,7 +90,14 @@ impl ClusterClient {
         &mut self,
         group: &str,
     ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
-        self.retry(async |client| client.read_shared_offsets(group).await).await
+        only(self.shared_offsets_of(&[group.to_owned()]).await)
+    }
+
+    pub async fn shared_offsets_of(
+        &mut self,
+        groups: &[String],
+    ) -> GroupOutcomes<BTreeMap<NamedPartition, SharedOffsets>> {
+        self.at_coordinators(groups, async |client, groups| client.read_shared_offsets(groups).await).await
     }
 
     /// Likewise, but fails unless the offsets of every partition can be read.
@@ -88,7 +106,8 @@ impl ClusterClient {
         group: &str,
     ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
         self.retry(async |client| {
-            let offsets = client.read_shared_offsets(group).await?;
+            let located = [(group.to_owned(), client.coordinator_id(group).await?)];
+            let offsets = only(client.read_shared_offsets(&located).await)?;
             for ((topic, index), offsets) in &offsets {
                 let code = offsets.error.map_or(0, |error| error.code());
                 ClientError::check(&format!("partition {topic}-{index}"), code, None)?;
@@ -100,30 +119,24 @@ impl ClusterClient {
 
     pub(super) async fn read_shared_offsets(
         &mut self,
-        group: &str,
-    ) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
-        let asked = DescribeShareGroupOffsetsRequestGroup::default()
-            .with_group_id(id(group))
-            .with_topics(None)
-            .with_unknown_tagged_field(SHARE_OUTCOMES, Bytes::new());
-        let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked]);
-
-        let coordinator = self.coordinator(group).await?;
-        let response = self.call(coordinator, i16::MAX, &request).await?;
-        let mut offsets = BTreeMap::new();
-        for found in response.groups {
-            ClientError::check(&subject(group), found.error_code, found.error_message.as_deref())?;
-            for topic in found.topics {
-                let deleted = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code()];
-                let known =
-                    topic.partitions.iter().filter(|partition| !deleted.contains(&partition.error_code));
-                offsets.extend(known.map(|partition| {
-                    let place = (topic.topic_name.to_string(), partition.partition_index);
-                    (place, SharedOffsets::of(partition))
-                }));
-            }
-        }
-        Ok(offsets)
+        groups: &[LocatedGroup],
+    ) -> GroupOutcomes<BTreeMap<NamedPartition, SharedOffsets>> {
+        let read = self.ask_coordinators(
+            groups,
+            i16::MAX,
+            |names| {
+                let asked = |name| {
+                    DescribeShareGroupOffsetsRequestGroup::default()
+                        .with_group_id(name)
+                        .with_topics(None)
+                        .with_unknown_tagged_field(SHARE_OUTCOMES, Bytes::new())
+                };
+                DescribeShareGroupOffsetsRequest::default()
+                    .with_groups(names.into_iter().map(asked).collect())
+            },
+            |response, _| response.groups.iter().map(|it| (it.group_id.clone(), offsets_of(it))).collect(),
+        );
+        read.await
     }
 
     /// Sets the start offsets of a share group without members.
@@ -246,6 +259,21 @@ impl SharedOffsets {
             problem: partition.error_message.as_ref().map(ToString::to_string),
         }
     }
+}
+
+fn offsets_of(
+    found: &DescribeShareGroupOffsetsResponseGroup,
+) -> Result<BTreeMap<NamedPartition, SharedOffsets>, ClientError> {
+    check(&found.group_id, found.error_code, &found.error_message)?;
+    let deleted = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::UnknownTopicId.code()];
+    let mut offsets = BTreeMap::new();
+    for topic in &found.topics {
+        let known = topic.partitions.iter().filter(|partition| !deleted.contains(&partition.error_code));
+        offsets.extend(
+            known.map(|it| ((topic.topic_name.to_string(), it.partition_index), SharedOffsets::of(it))),
+        );
+    }
+    Ok(offsets)
 }
 
 fn share_member(member: &Member) -> GroupConsumer {

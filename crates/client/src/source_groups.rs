@@ -1,6 +1,7 @@
 //! The groups of a mirror's source, with their offsets. Each request is a single attempt.
 
 use super::cluster::{ClusterClient, Destination};
+use super::coordinators::only;
 use super::groups::{CoordinatedGroup, DEAD, OFFSET_FETCH, id, subject};
 use super::{ClientError, OffsetAt};
 use common::mirror::NameMatcher;
@@ -156,11 +157,12 @@ impl ClusterClient {
     /// A start offset passes the last acknowledged records only later. A group without lag has finished the records up
     /// to any earlier end offset.
     async fn start_offsets(&mut self, group: &str) -> Offsets {
-        let (places, mut found) = (self.read_shared_offsets(group).await?, BTreeMap::new());
+        let located = [(group.to_owned(), self.coordinator_id(group).await?)];
+        let (places, mut found) = (only(self.read_shared_offsets(&located).await)?, BTreeMap::new());
         let names = BTreeSet::from_iter(places.into_keys().map(|(topic, _)| topic));
         let topics = self.source_topics(Some(Vec::from_iter(names))).await?;
         let ends = self.source_offsets(&topics, OffsetAt::End).await?;
-        for (place, offsets) in self.read_shared_offsets(group).await? {
+        for (place, offsets) in only(self.read_shared_offsets(&located).await)? {
             ClientError::check(&subject(group), offsets.error.map_or(0, |error| error.code()), None)?;
             let finished = ends.get(&place).copied().filter(|_| offsets.lag == Some(0)).unwrap_or(0);
             found.extend(offsets.start.map(|start| (place, (start.max(finished), String::new()))));
@@ -176,7 +178,8 @@ impl ClusterClient {
         if ["Empty", DEAD].contains(&listed.state.as_str()) {
             return Ok(BTreeSet::new());
         }
-        let members = self.members(Destination::Broker(listed.coordinator), &listed.group).await?.members;
+        let found = only(self.members(&[(listed.group.clone(), listed.coordinator)]).await)?;
+        let members = found.map_or(vec![], |found| found.members);
         // Kafka lists no states before 2.6.
         if listed.state.is_empty() && members.is_empty() {
             return Ok(BTreeSet::new());

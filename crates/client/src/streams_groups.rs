@@ -1,18 +1,15 @@
 //! Streams groups (KIP-1071): the threads of an application, and their tasks.
 
-use super::cluster::{ClusterClient, Destination};
+use super::cluster::ClusterClient;
+use super::coordinators::{GroupOutcomes, LocatedGroup, check, if_present, only};
 use super::error::ClientError;
-use super::groups::{ConsumerGroup, DEAD, GroupConsumer, id, subject};
-use common::types::ErrorCode;
+use super::groups::{ConsumerGroup, DEAD, GroupConsumer};
 use common::types::NamedPartition;
 use std::collections::{BTreeMap, BTreeSet};
 use transport::messages::StreamsGroupDescribeRequest;
 use transport::messages::streams_group_describe_response::{
     Assignment, DescribedGroup, Member, Subtopology, TaskIds,
 };
-
-/// The errors for a name that is not that of a streams group, or for a cluster without streams groups.
-const ABSENT: &[ErrorCode] = &[ErrorCode::GroupIdNotFound, ErrorCode::UnsupportedVersion];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribedStreamsGroup {
@@ -52,30 +49,32 @@ pub struct ThreadTasks {
 impl ClusterClient {
     /// `None` if there is no streams group with this name.
     pub async fn streams_group(&mut self, group: &str) -> Result<Option<DescribedStreamsGroup>, ClientError> {
-        self.retry(async |client| {
-            let coordinator = client.coordinator_id(group).await?;
-            client.describe_streams_group(coordinator, group).await
-        })
-        .await
+        let groups = [group.to_owned()];
+        only(
+            self.at_coordinators(&groups, async |client, groups| {
+                client.describe_streams_groups(groups).await
+            })
+            .await,
+        )
     }
 
-    pub(super) async fn describe_streams_group(
+    pub(super) async fn describe_streams_groups(
         &mut self,
-        coordinator: i32,
-        group: &str,
-    ) -> Result<Option<DescribedStreamsGroup>, ClientError> {
-        let request = StreamsGroupDescribeRequest::default().with_group_ids(vec![id(group)]);
-        let response = match self.call(Destination::Broker(coordinator), i16::MAX, &request).await {
-            Err(ClientError::Unsupported { .. }) => return Ok(None),
-            response => response?,
-        };
-        let Some(found) = response.groups.into_iter().next() else { return Ok(None) };
-        match ClientError::check(&subject(group), found.error_code, found.error_message.as_deref()) {
-            Err(error) if error.code().is_some_and(|code| ABSENT.contains(&code)) => Ok(None),
-            Err(error) => Err(error),
-            Ok(()) if found.group_state.as_str() == DEAD => Ok(None),
-            Ok(()) => Ok(Some(DescribedStreamsGroup::of(&found, coordinator))),
-        }
+        groups: &[LocatedGroup],
+    ) -> GroupOutcomes<Option<DescribedStreamsGroup>> {
+        let described = self.ask_coordinators(
+            groups,
+            i16::MAX,
+            |names| StreamsGroupDescribeRequest::default().with_group_ids(names),
+            |response, coordinator| {
+                let outcome = |it: &DescribedGroup| {
+                    check(&it.group_id, it.error_code, &it.error_message)?;
+                    Ok((it.group_state.as_str() != DEAD).then(|| DescribedStreamsGroup::of(it, coordinator)))
+                };
+                response.groups.iter().map(|it| (it.group_id.clone(), outcome(it))).collect()
+            },
+        );
+        if_present(described.await)
     }
 }
 

@@ -17,5 +17,6 @@ mod status;
 mod status_remedies;
 mod three_nodes;
 mod tombstones;
+mod transfers;
 pub mod troubleshooting_page;
 mod two_clusters;

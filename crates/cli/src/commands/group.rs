@@ -1,6 +1,7 @@
 //! `drave group`
 
 mod dead_letters;
+mod delete;
 mod list;
 mod outcomes;
 mod progress;
@@ -9,8 +10,7 @@ mod redrive;
 mod seek;
 
 use crate::operations::completion::{group_names, topic_names};
-use crate::operations::groups::given_up::awaiting_redrive;
-use crate::operations::groups::{GroupLagRow, SeekTarget, lag, leaders_of, ordered_among};
+use crate::operations::groups::{SeekTarget, lag, leaders_of, ordered_among};
 use crate::operations::partitions::{PartitionChoice, RecordPlace};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::target::ClusterArgs;
@@ -20,11 +20,10 @@ use crate::terminal::output::{Table, clear_terminal, is_stdout_closed};
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{
-    ClientError, ClusterClient, DescribedShareGroup, GroupConsumer, ItemOutcomes, NamedPartition, OffsetAt,
-};
+use client::{ClusterClient, DescribedShareGroup, GroupConsumer, NamedPartition, OffsetAt};
 use common::types::counted;
 use dead_letters::{ShownLetters, dead_letters};
+use delete::delete;
 use list::list;
 use outcomes::{OUTCOME_COLUMNS, add_outcomes, outcome_cells};
 use progress::{add_summary, name_idle_members, state_text};
@@ -205,62 +204,13 @@ impl GroupArgs {
             GroupAction::Discard { group, record, yes } => {
                 discard(cluster, screen, &group, record, yes).await?
             }
-            GroupAction::Delete { groups, yes } => {
-                for group in &groups {
-                    plan_deletion(cluster, screen, group).await?;
-                }
-                screen.confirm(&format!("Delete the offsets of {}?", groups.join(", ")), yes)?;
-                let mut outcomes = ItemOutcomes::default();
-                for group in groups {
-                    outcomes.add(format!("group {group}"), cluster.delete_group(&group).await);
-                }
-                outcomes.finish("deleted")?;
-            }
+            GroupAction::Delete { groups, yes } => delete(cluster, screen, &groups, yes).await?,
             GroupAction::Prune { unused_for, prefix, yes } => {
                 prune(cluster, screen, &prefix.unwrap_or_default(), unused_for, yes).await?
             }
         }
         Ok(())
     }
-}
-
-/// Also returns whether it is a share group.
-async fn partition_lags(
-    cluster: &mut ClusterClient,
-    group: &str,
-) -> Result<(bool, Vec<Option<i64>>), ClientError> {
-    if cluster.share_group(group).await?.is_some() {
-        return Ok((
-            true,
-            cluster.shared_offsets(group).await?.values().map(|offsets| offsets.lag).collect(),
-        ));
-    }
-    Ok((false, lag(cluster, group).await?.1.iter().map(GroupLagRow::lag).collect()))
-}
-
-/// Names what is lost with a group. The deletion itself reports a group that is missing or forbidden.
-async fn plan_deletion(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-    group: &str,
-) -> Result<(), CommandError> {
-    let (is_shared, lags) = match partition_lags(cluster, group).await {
-        Ok(found) => found,
-        Err(error) if error.is_outage() || error.is_transient() => {
-            return Ok(screen.warn(format!("warning: the progress of group {group} is unknown: {error}"))?);
-        }
-        Err(_) => return Ok(()),
-    };
-    let unread = counted(lags.iter().flatten().sum::<i64>(), "unread record");
-    screen.tell(format!("{group}: offsets in {}, {unread}", counted(lags.len(), "partition")))?;
-    if is_shared {
-        seek::warn_of_sqs_workers(cluster, screen, group).await?;
-    }
-    if is_shared && let count @ 1.. = awaiting_redrive(cluster, group).await {
-        let letters = counted(count, "dead letter");
-        screen.warn(format!("warning: {letters} of group {group} can no longer be redriven afterwards"))?;
-    }
-    Ok(())
 }
 
 fn member_table(members: &[GroupConsumer]) -> Table {

@@ -180,9 +180,11 @@ async fn page_warnings(
     let due = options.warnings.drain(..).filter(|warning| finds(&warning.applies));
     let mut warnings = Vec::from_iter(due.map(|warning| warning.text));
     // A plan must not create the topic.
-    if finds(&is_tombstone) && cluster.topics(&[topic.to_owned()]).await.is_ok() {
+    if finds(&is_tombstone)
+        && let Ok(found) = cluster.topics(&[topic.to_owned()]).await
+    {
         let (leaders, limits) =
-            (targets(cluster, topic, options.partition).await?, TopicLimits::of(cluster, topic).await?);
+            (targets(&found[0], options.partition)?, TopicLimits::of(cluster, topic).await?);
         let route =
             options.tombstone_route.insert(TombstoneRoute::find(cluster, &leaders, Some(&limits)).await?);
         warnings.extend(route.warning(topic));
@@ -231,7 +233,7 @@ async fn resend(
     }
     options.partition = options.partition.or(keeps_partition.then_some(place.place.1));
     let mut producer = LineProducer::open(cluster, topic, options).await?;
-    producer.send(&vec![(1, record)]).await?;
+    producer.write_record(record).await?;
     producer.report_offsets(screen);
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topics::dependents::TopicDependents;
 use crate::operations::topics::{
-    TIMEOUT_MS, add_partitions, contents, creatable, create, delete, read_only_notes, record_count, show,
+    TIMEOUT_MS, add_partitions, contents, creatable, create, delete, read_only_notes, record_counts, show,
 };
 use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
@@ -406,8 +406,7 @@ async fn plan(
 ) -> Result<(), CommandError> {
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
     let dependents = TopicDependents::find(cluster, &names).await;
-    for topic in topics {
-        let count = record_count(cluster, topic).await;
+    for (topic, count) in topics.iter().zip(record_counts(cluster, topics).await) {
         screen.tell(contents(topic, count))?;
         for warning in dependents.warnings(cluster, &topic.name, count == Some(0)).await {
             screen.warn(format!("warning: {warning}"))?;

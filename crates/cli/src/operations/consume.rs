@@ -18,8 +18,9 @@ use super::search::RecordFilter;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::record_lines::PartTypes;
-use client::{ClusterClient, ConsumedRecord};
+use client::{ClusterClient, ConsumedRecord, NamedPartition};
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The records to read.
@@ -83,11 +84,22 @@ pub(crate) trait RecordSink {
     /// Announces each decoded record, in the order in which they will be written.
     fn expect_types(&mut self, _types: PartTypes) {}
 
+    /// After a failure, none of the records counts as written.
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError>;
 
-    /// Whether a record is known to have arrived although its write did not complete.
-    fn has_written(&self, _record: &ConsumedRecord) -> bool {
-        false
+    /// A sink with a buffer waits until that has room, and goes on emptying it during `work`.
+    async fn during<T>(&mut self, work: impl Future<Output = T>) -> Result<T, CommandError> {
+        Ok(work.await)
+    }
+
+    /// Empties the buffer.
+    async fn flush(&mut self) -> Result<(), CommandError> {
+        Ok(())
+    }
+
+    /// The first offset of each partition that is still in the buffer.
+    fn buffered(&self) -> BTreeMap<NamedPartition, i64> {
+        BTreeMap::new()
     }
 }
 

@@ -5,11 +5,12 @@ mod import_warnings;
 pub mod input;
 pub mod sender;
 pub mod tombstones;
+mod written_lines;
 
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::record_lines::LineFormat;
-use client::{ClusterClient, NamedPartition};
+use client::{ClusterClient, ClusterTopic, NamedPartition};
 use input::InputFormat;
 use sender::{LineProducer, SendOptions};
 use std::io::stdin;
@@ -31,19 +32,16 @@ pub async fn produce(
 }
 
 /// The partitions that can get records, with their leaders.
-pub async fn targets(
-    cluster: &mut ClusterClient,
-    topic: &str,
+pub fn targets(
+    topic: &ClusterTopic,
     partition: Option<i32>,
 ) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
-    let topics = [topic.to_owned()];
-    cluster.create_by_use(&topics).await?;
-    let mut leaders = vec![];
-    for topic in cluster.topics(&topics).await? {
-        leaders.extend(topic.leaders_of(|index| partition.is_none_or(|wanted| wanted == index))?);
-    }
+    let leaders = topic.leaders_of(|index| partition.is_none_or(|wanted| wanted == index))?;
     if leaders.is_empty() {
-        return Err(CommandError::NotFound(format!("the requested partition does not exist in {topic}")));
+        return Err(CommandError::NotFound(format!(
+            "the requested partition does not exist in {}",
+            topic.name
+        )));
     }
     Ok(leaders)
 }

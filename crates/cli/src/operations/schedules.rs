@@ -9,10 +9,14 @@ use config::{TopicFeature, TopicPolicy, is_schedule_paused, schedule_target};
 use schedule::{DueRecord, PendingRecord, RecordContent, Schedule, ScheduleProgress};
 use std::collections::BTreeMap;
 use std::slice;
-use storage::batch::{BatchCursor, CursorEntry, UnreadableBatch};
+use storage::batch::{BatchCursor, CursorEntry, RawBatch, UnreadableBatch};
 
 /// The last offsets of an ordinary topic that are searched for the progress of a schedule.
 const TAIL: i64 = 100;
+/// For the start of a log, and again for its tail. A first batch may be larger.
+const PROBE_BYTES: i32 = 256 << 10;
+/// Bounds the memory for the responses.
+const PROBED_AT_ONCE: usize = 50;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ScheduleRole {
@@ -84,17 +88,16 @@ pub(crate) async fn schedule_role(
     } else if cluster.is_schedule(first).await? {
         return Ok(ScheduleRole::Delivering { target: None });
     }
-    for partition in partitions {
-        let log = Log::of(cluster, partition).await?;
+    for log in Log::possible_schedules(cluster, partitions).await? {
+        let index = log.place.1;
         match log.has_progress(&mut cluster.optional()).await {
             Ok(true) => return Ok(ScheduleRole::Paused),
             // Retention or the groups of a queue have deleted records meanwhile.
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {}
             // The intact records of a damaged topic must remain accessible.
             Err(error) if error.code() == Some(ErrorCode::KafkaStorageError) => warn(&format!(
-                "{topic}-{} is damaged and is treated as an ordinary partition; if it was a schedule, its \
-                 records may include delivered and cancelled ones",
-                partition.0.1
+                "{topic}-{index} is damaged and is treated as an ordinary partition; if it was a schedule, its \
+                 records may include delivered and cancelled ones"
             )),
             other => _ = if_permitted(other)?,
         }
@@ -149,10 +152,49 @@ impl PendingRecords {
 
 impl Log {
     async fn of(cluster: &mut ClusterClient, partition: &(NamedPartition, i32)) -> Result<Log, ClientError> {
-        let (place, leader) = partition.clone();
-        let next = cluster.offsets(slice::from_ref(partition), OffsetAt::Start).await?.remove(&place);
-        let end = cluster.offsets(slice::from_ref(partition), OffsetAt::End).await?.remove(&place);
-        Ok(Log { place, leader, next: next.unwrap_or(0), end: end.unwrap_or(0) })
+        Ok(Log::of_each(cluster, slice::from_ref(partition)).await?.remove(0))
+    }
+
+    async fn of_each(
+        cluster: &mut ClusterClient,
+        partitions: &[(NamedPartition, i32)],
+    ) -> Result<Vec<Log>, ClientError> {
+        let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
+        let ends = cluster.offsets(partitions, OffsetAt::End).await?;
+        let log = |(place, leader): &(NamedPartition, i32)| {
+            let [next, end] = [&starts, &ends].map(|offsets| offsets.get(place).copied().unwrap_or(0));
+            Log { place: place.clone(), leader: *leader, next, end }
+        };
+        Ok(partitions.iter().map(log).collect())
+    }
+
+    /// Leaves out the logs whose first batches and tail are ordinary ones, which all leaders are asked for at once.
+    async fn possible_schedules(
+        cluster: &mut ClusterClient,
+        partitions: &[(NamedPartition, i32)],
+    ) -> Result<Vec<Log>, ClientError> {
+        let mut logs = Log::of_each(cluster, partitions).await?;
+        logs.retain(|log| log.next < log.end);
+        let mut possible = vec![];
+        for logs in logs.chunks(PROBED_AT_ONCE) {
+            let probes = logs.iter().flat_map(|log| {
+                [log.next, log.next.max(log.end - TAIL)].map(|offset| (log.place.clone(), log.leader, offset))
+            });
+            let fetched = cluster.optional().fetch_each(&Vec::from_iter(probes), PROBE_BYTES).await;
+            let is_ordinary = |log: &Log, [first, tail]: &[Result<Vec<RawBatch>, ClientError>; 2]| {
+                let (Ok(first), Ok(tail)) = (first, tail) else { return false };
+                let reaches_end = tail.last().is_some_and(|last| last.header.next_offset() >= log.end);
+                reaches_end
+                    && !first.is_empty()
+                    && are_ordinary(first, log.next)
+                    && are_ordinary(tail, log.next)
+            };
+            let probed = logs.iter().zip(fetched.as_chunks().0);
+            possible.extend(
+                probed.filter(|(log, batches)| !is_ordinary(log, batches)).map(|(log, _)| log.clone()),
+            );
+        }
+        Ok(possible)
     }
 
     /// The next batches. `None` at the end.
@@ -190,23 +232,34 @@ impl Log {
 
     /// Whether the topic was a schedule. The whole log is read only if it begins with scheduled records.
     async fn has_progress(mut self, cluster: &mut ClusterClient) -> Result<bool, ClientError> {
-        let mut has_due_times = false;
         let batches = self.read(cluster).await?.unwrap_or_default();
         if ScheduleProgress::last_in(&batches, |batch| self.warn_of(batch)).is_some() {
             return Ok(true);
         }
-        for batch in batches {
-            let visited = visit(batch, |_, content| {
-                has_due_times |= content.headers.iter().any(|(name, _)| is_due_header(name))
-            });
-            // An unreadable batch may have some.
-            has_due_times |= visited.is_err();
-        }
-        if !has_due_times {
+        if !may_have_due_times(batches) {
             self.next = self.next.max(self.end - TAIL);
         }
         Ok(self.last_progress(cluster).await?.is_some())
     }
+}
+
+/// Whether the batches have neither the progress of a schedule nor due times.
+fn are_ordinary(batches: &[RawBatch], from: i64) -> bool {
+    let Ok(entries) = BatchCursor::over(batches.to_vec(), from).collect::<Result<Vec<_>, _>>() else {
+        return false;
+    };
+    ScheduleProgress::last_in(&entries, |_| {}).is_none() && !may_have_due_times(entries)
+}
+
+fn may_have_due_times(batches: Vec<CursorEntry>) -> bool {
+    batches.into_iter().any(|batch| {
+        let mut is_found = false;
+        let visited = visit(batch, |_, content| {
+            is_found |= content.headers.iter().any(|(name, _)| is_due_header(name))
+        });
+        // An unreadable batch may have some.
+        is_found || visited.is_err()
+    })
 }
 
 /// Calls `each` with the offset and content of the records in a batch, including copies.

@@ -200,7 +200,9 @@ impl RecordFilter {
                 false
             })
         });
-        self.has_found_fields.fetch_or(is_found, Ordering::Relaxed);
+        if is_found {
+            self.has_found_fields.store(true, Ordering::Relaxed);
+        }
         is_found
     }
 

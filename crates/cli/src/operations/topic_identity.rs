@@ -1,7 +1,8 @@
 //! Detects that a topic was deleted and recreated while a command addressed it by name.
 
 use crate::terminal::error::CommandError;
-use client::{ClientError, ClusterClient};
+use client::{ClusterClient, ClusterTopic};
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The default watches no topic.
@@ -14,8 +15,15 @@ pub(crate) struct TopicIdentity {
 }
 
 impl TopicIdentity {
-    pub async fn of(cluster: &mut ClusterClient, names: &[String]) -> Result<TopicIdentity, ClientError> {
-        Ok(TopicIdentity { names: names.to_vec(), ids: ids_of(cluster, names).await?, is_recreated: false })
+    pub fn of(topics: &[ClusterTopic]) -> TopicIdentity {
+        let (names, ids) = topics.iter().map(|topic| (topic.name.clone(), topic.id)).unzip();
+        TopicIdentity { names, ids, is_recreated: false }
+    }
+
+    /// By name. Empty unless all topics have one.
+    pub fn ids(&self) -> BTreeMap<String, Uuid> {
+        let has_all = !self.ids.iter().any(Uuid::is_nil);
+        self.names.iter().cloned().zip(self.ids.iter().copied()).filter(|_| has_all).collect()
     }
 
     pub async fn verify(&mut self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
@@ -23,12 +31,20 @@ impl TopicIdentity {
         if self.ids.iter().all(Uuid::is_nil) {
             return Ok(());
         }
-        let current = match ids_of(cluster, &self.names).await {
+        match cluster.retry_for_new_topic(async |client| client.topics(&self.names).await).await {
             // The transfer itself survives the restart of a broker.
-            Err(error) if error.is_outage() => return Ok(()),
-            current => current?,
-        };
-        let changed = self.ids.iter().zip(&current).position(|(old, new)| old != new && !new.is_nil());
+            Err(error) if error.is_outage() => Ok(()),
+            current => self.compare(&current?),
+        }
+    }
+
+    /// `current` has the same topics in the same order.
+    pub fn compare(&mut self, current: &[ClusterTopic]) -> Result<(), CommandError> {
+        let changed = self
+            .ids
+            .iter()
+            .zip(current)
+            .position(|(old, new)| *old != new.id && !old.is_nil() && !new.id.is_nil());
         let Some(at) = changed else { return Ok(()) };
         self.is_recreated = true;
         Err(CommandError::Refused(format!(
@@ -37,9 +53,4 @@ impl TopicIdentity {
             self.names[at]
         )))
     }
-}
-
-async fn ids_of(cluster: &mut ClusterClient, names: &[String]) -> Result<Vec<Uuid>, ClientError> {
-    let topics = cluster.retry_for_new_topic(async |client| client.topics(names).await).await?;
-    Ok(topics.iter().map(|topic| topic.id).collect())
 }

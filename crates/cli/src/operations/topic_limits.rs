@@ -1,16 +1,18 @@
 //! The settings with which a topic would delete or reject copied or imported records.
 
 use super::topic_settings::DescribedSettings;
-use client::{ClientError, ClusterClient};
+use client::{ClientError, ClusterClient, NewRecord};
 use common::seam::Clock;
 use config::{TopicFeature, TopicPolicy, TopicSetting};
 use std::collections::BTreeMap;
-use storage::batch::{BatchBuilder, BuildError, HEADER_LEN, Prepared};
+use storage::batch::{HEADER_LEN, Prepared};
 use storage::compress::{Codec, Compression};
 
 pub(crate) const BEFORE_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_BEFORE_MAX_MS.name;
 pub(crate) const AFTER_MAX: &str = TopicSetting::MESSAGE_TIMESTAMP_AFTER_MAX_MS.name;
 pub(crate) const TIMESTAMP_TYPE: &str = TopicSetting::MESSAGE_TIMESTAMP_TYPE.name;
+/// Half of it applies if the topic's limit is unknown.
+const BATCH_BYTES: usize = 512 << 10;
 
 /// The effective settings of a topic. Empty if the user may not describe them.
 #[derive(Clone, Debug, Default)]
@@ -52,8 +54,9 @@ impl TopicLimits {
     }
 
     /// The size up to which records share a batch. It leaves room for the overhead of the batch and its codec.
-    pub(crate) fn batch_budget(&self, preferred: usize) -> usize {
-        self.max_batch_bytes().map_or(preferred, |limit| preferred.min(limit / 2))
+    pub(crate) fn batch_budget(&self) -> usize {
+        let room = |limit: usize| (limit / 2).min(limit.saturating_sub(2 * HEADER_LEN));
+        self.max_batch_bytes().map_or(BATCH_BYTES / 2, |limit| BATCH_BYTES.min(room(limit)))
     }
 
     pub fn has(&self, key: &str, word: &str) -> bool {
@@ -113,17 +116,11 @@ impl TopicLimits {
         }
     }
 
-    /// Builds a batch of existing records. Falls back to other codecs if it exceeds `max.message.bytes`, because the
+    /// Builds the batch of one existing record. Falls back to other codecs if it exceeds `max.message.bytes`, because the
     /// original producer may have used a more effective one.
-    pub(crate) fn fitting_batch(
-        &self,
-        codec: Codec,
-        fill: &dyn Fn(BatchBuilder) -> BatchBuilder,
-    ) -> Result<Prepared, BuildError> {
-        let build = |codec| fill(BatchBuilder::new(Compression::from(codec))).finish();
-        let fits = |batch: &Prepared| {
-            self.max_batch_bytes().is_none_or(|limit| HEADER_LEN + batch.body.len() <= limit)
-        };
+    pub(crate) fn fitting_batch(&self, codec: Codec, record: NewRecord<'_>) -> Result<Prepared, ClientError> {
+        let build = |codec| record.alone(Compression::from(codec));
+        let fits = |batch: &Prepared| self.max_batch_bytes().is_none_or(|limit| batch.size() <= limit);
         let preferred = build(codec)?;
         if fits(&preferred) {
             return Ok(preferred);

@@ -6,7 +6,9 @@ mod description;
 pub use client::topics::{TIMEOUT_MS, creatable, create, delete};
 pub(crate) use description::{read_only_notes, show};
 
-use client::{ClientError, ClusterClient, ClusterTopic, Destination, NamedPartition, OffsetAt};
+use client::{
+    ClientError, ClusterClient, ClusterPartition, ClusterTopic, Destination, NamedPartition, OffsetAt,
+};
 use common::types::counted;
 use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
@@ -40,6 +42,25 @@ pub async fn add_partitions(
 /// `None` while a partition is offline or corrupt, which does not prevent a deletion.
 pub async fn record_count(cluster: &mut ClusterClient, topic: &ClusterTopic) -> Option<i64> {
     records_before(cluster, &topic.leaders().ok()?, OffsetAt::End).await.ok()
+}
+
+/// Like [`record_count`] for each topic, with the same requests as for one unless a partition fails.
+pub async fn record_counts(cluster: &mut ClusterClient, topics: &[ClusterTopic]) -> Vec<Option<i64>> {
+    let leaders = Vec::from_iter(topics.iter().flat_map(ClusterTopic::known_leaders));
+    let starts = cluster.each_offset(&leaders, OffsetAt::Start).await.unwrap_or_default();
+    let ends = cluster.each_offset(&leaders, OffsetAt::End).await.unwrap_or_default();
+    let mut counts = vec![];
+    for topic in topics {
+        let records = |partition: &ClusterPartition| {
+            let place = (topic.name.clone(), partition.index);
+            Some(ends.get(&place)?.ok()? - starts.get(&place)?.ok()?)
+        };
+        counts.push(match topic.partitions.iter().map(records).sum() {
+            Some(count) => Some(count),
+            None => record_count(cluster, topic).await,
+        });
+    }
+    counts
 }
 
 /// `orders: 2 partitions, 3 records`

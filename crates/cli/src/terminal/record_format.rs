@@ -2,11 +2,10 @@
 
 use super::error::CommandError;
 use super::java_type::JavaType;
-use super::output::{object, warn};
+use super::output::warn;
 use super::record_lines::PartTypes;
 use bytes::Bytes;
 use client::ConsumedRecord;
-use serde_json::{Value, json};
 use std::io::{self, Write};
 use storage::schema_id::RecordPart;
 
@@ -138,22 +137,30 @@ impl RecordFormat {
         out: &mut Vec<u8>,
     ) -> io::Result<()> {
         let parts = match self {
-            RecordFormat::Json if is_terminal => {
-                return writeln!(out, "{}", escaped(json_of(record, types).as_bytes()));
+            RecordFormat::Json => {
+                let start = out.len();
+                write_json(record, types, out)?;
+                if is_terminal {
+                    escape_from(start, out);
+                }
+                return Ok(());
             }
-            RecordFormat::Json => return writeln!(out, "{}", json_of(record, types)),
             RecordFormat::Parts(parts) => parts,
         };
         for part in parts {
             let start = out.len();
             part.write(record, out)?;
             if is_terminal && !matches!(part, Part::Text(_)) {
-                let raw = out.split_off(start);
-                out.extend(escaped(&raw).as_bytes());
+                escape_from(start, out);
             }
         }
         Ok(())
     }
+}
+
+fn escape_from(start: usize, out: &mut Vec<u8>) {
+    let raw = out.split_off(start);
+    out.extend(escaped(&raw).as_bytes());
 }
 
 /// Escapes invalid UTF-8, and control characters other than tabs and line feeds. Valid JSON stays valid.
@@ -174,16 +181,15 @@ fn escaped(bytes: &[u8]) -> String {
 
 impl Part {
     fn write(&self, record: &ConsumedRecord, out: &mut Vec<u8>) -> io::Result<()> {
-        let bytes = |bytes: &Option<Bytes>| bytes.clone().unwrap_or_default();
         match self {
             Part::Text(text) => out.write_all(text.as_bytes()),
             Part::Topic => out.write_all(record.topic.as_bytes()),
-            Part::Partition => write!(out, "{}", record.partition),
-            Part::Offset => write!(out, "{}", record.offset),
-            Part::Timestamp => write!(out, "{}", record.timestamp),
+            Part::Partition => write_number(record.partition.into(), out),
+            Part::Offset => write_number(record.offset, out),
+            Part::Timestamp => write_number(record.timestamp, out),
             Part::JavaTimestamp => write!(out, "{:?}:{}", record.timestamp_type, record.timestamp),
-            Part::Key => out.write_all(&bytes(&record.key)),
-            Part::Value => out.write_all(&bytes(&record.value)),
+            Part::Key => out.write_all(record.key.as_deref().unwrap_or_default()),
+            Part::Value => out.write_all(record.value.as_deref().unwrap_or_default()),
             Part::Headers => out.write_all(&headers(record)),
             Part::Deliveries(absent) => match record.deliveries {
                 Some(count) => write!(out, "{count}"),
@@ -210,36 +216,50 @@ fn headers(record: &ConsumedRecord) -> Vec<u8> {
     record.headers.iter().map(header).collect::<Vec<_>>().join(&b',')
 }
 
-fn json_of(record: &ConsumedRecord, types: &PartTypes) -> String {
-    let headers = record.headers.iter();
-    let headers = headers.map(|(name, value)| json!({ "key": name, "value": json_value(value.as_deref()) }));
-    let mut names = vec!["topic", "partition", "offset", "timestamp", "key", "value", "headers"];
-    let mut values = vec![
-        record.topic.as_str().into(),
-        record.partition.into(),
-        record.offset.into(),
-        record.timestamp.into(),
-        json_value(record.key.as_deref()),
-        json_value(record.value.as_deref()),
-        headers.collect(),
-    ];
+fn write_number(number: i64, out: &mut Vec<u8>) -> io::Result<()> {
+    out.write_all(itoa::Buffer::new().format(number).as_bytes())
+}
+
+fn write_json(record: &ConsumedRecord, types: &PartTypes, out: &mut Vec<u8>) -> io::Result<()> {
+    out.extend_from_slice(br#"{"topic":"#);
+    serde_json::to_writer(&mut *out, &*record.topic)?;
+    out.extend_from_slice(br#","partition":"#);
+    write_number(record.partition.into(), out)?;
+    out.extend_from_slice(br#","offset":"#);
+    write_number(record.offset, out)?;
+    out.extend_from_slice(br#","timestamp":"#);
+    write_number(record.timestamp, out)?;
+    out.push(b',');
+    write_json_pair(record.key.as_deref(), record.value.as_deref(), out)?;
+    out.extend_from_slice(br#","headers":["#);
+    for (nth, (name, value)) in record.raw_headers().enumerate() {
+        out.extend_from_slice(if nth == 0 { b"{" } else { b",{" });
+        write_json_pair(Some(name), value, out)?;
+        out.push(b'}');
+    }
+    out.push(b']');
     if let Some(deliveries) = record.deliveries {
-        names.push("deliveries");
-        values.push(deliveries.into());
+        write!(out, r#","deliveries":{deliveries}"#)?;
     }
     for (name, types) in ["key_schema", "value_schema"].into_iter().zip(types).filter(|it| it.1.is_some()) {
-        names.push(name);
-        values.push(json!(types));
+        write!(out, r#","{name}":{}"#, serde_json::json!(types))?;
     }
-    object(&names, &values)
+    out.write_all(b"}\n")
+}
+
+fn write_json_pair(key: Option<&[u8]>, value: Option<&[u8]>, out: &mut Vec<u8>) -> io::Result<()> {
+    out.extend_from_slice(br#""key":"#);
+    write_json_content(key, out)?;
+    out.extend_from_slice(br#","value":"#);
+    write_json_content(value, out)
 }
 
 /// Other bytes than text are shown in hexadecimal.
-fn json_value(bytes: Option<&[u8]>) -> Value {
-    let Some(bytes) = bytes else { return Value::Null };
+fn write_json_content(bytes: Option<&[u8]>, out: &mut Vec<u8>) -> io::Result<()> {
+    let Some(bytes) = bytes else { return out.write_all(b"null") };
     match std::str::from_utf8(bytes) {
-        Ok(text) => text.into(),
-        Err(_) => json!({ "hex": hex::encode(bytes) }),
+        Ok(text) => Ok(serde_json::to_writer(out, text)?),
+        Err(_) => write!(out, r#"{{"hex":"{}"}}"#, hex::encode(bytes)),
     }
 }
 

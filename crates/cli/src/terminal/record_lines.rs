@@ -3,6 +3,7 @@
 use super::error::CommandError;
 use common::timing::max_encoded_size;
 use config::{has_utf16_mark, without_utf8_mark};
+use memchr::{memchr, memchr_iter};
 use regex::bytes::Regex;
 use std::io::{self, BufRead, Read};
 
@@ -76,19 +77,18 @@ impl LineFormat {
         input: &mut impl BufRead,
         max_bytes: usize,
     ) -> Result<Option<InputRecord>, CommandError> {
-        let Some(line) = read_line(input, self.line_end, max_bytes)? else { return Ok(None) };
+        let parsed = with_line(input, self.line_end, max_bytes, |line| (line.is_empty(), self.parse(line)))?;
+        let Some((is_empty, record)) = parsed else { return Ok(None) };
         let has_parts = self.separator.is_some() || self.header_format.is_some();
-        if line.is_empty() && has_parts && !self.is_lenient && only_empty_lines_follow(input)? {
+        if is_empty && has_parts && !self.is_lenient && only_empty_lines_follow(input)? {
             return Ok(None);
         }
-        self.parse(&line).map(Some)
+        record.map(Some)
     }
 
     /// Whether a record can be read from the buffer, without a wait for more input.
     pub fn has_next(&self, buffer: &[u8]) -> bool {
-        let end = self.line_end as u8;
-        let mut lines = buffer.split_inclusive(|byte| *byte == end).filter(|line| line.ends_with(&[end]));
-        lines.any(|line| !line.trim_ascii().is_empty())
+        memchr(self.line_end as u8, buffer.trim_ascii_start()).is_some()
     }
 
     pub fn parse(&self, line: &[u8]) -> Result<InputRecord, CommandError> {
@@ -172,26 +172,41 @@ pub(crate) fn line_end(input: &mut impl BufRead) -> io::Result<LineEnd> {
     Ok(if has_old_ends { LineEnd::CarriageReturn } else { LineEnd::LineFeed })
 }
 
-/// The next line without its end. `None` at the end of the input.
-pub(crate) fn read_line(
+/// Calls `parse` with the next line, without its end. `None` at the end of the input. Only a line that the buffer does
+/// not hold whole is copied.
+pub(crate) fn with_line<T>(
     input: &mut impl BufRead,
     end: LineEnd,
     max_bytes: usize,
-) -> io::Result<Option<Vec<u8>>> {
-    let mut line = vec![];
-    if input.take(max_bytes as u64 + 2).read_until(end as u8, &mut line)? == 0 {
+    parse: impl FnOnce(&[u8]) -> T,
+) -> io::Result<Option<T>> {
+    let buffer = input.fill_buf()?;
+    if buffer.is_empty() {
         return Ok(None);
     }
+    if let Some(at) = memchr(end as u8, buffer) {
+        let parsed = without_end(&buffer[..=at], max_bytes).map(parse);
+        input.consume(at + 1);
+        return parsed.map(Some);
+    }
+    let mut line = vec![];
+    input.take(max_bytes as u64 + 2).read_until(end as u8, &mut line)?;
+    without_end(&line, max_bytes).map(parse).map(Some)
+}
+
+fn without_end(mut line: &[u8], max_bytes: usize) -> io::Result<&[u8]> {
     // Windows ends lines with both.
     for end in *b"\n\r" {
-        line.pop_if(|last| *last == end);
+        if line.last() == Some(&end) {
+            line = &line[..line.len() - 1];
+        }
     }
     if line.len() > max_bytes {
         return Err(io::Error::other(format!(
             "too long: it exceeds {max_bytes} bytes; check the line endings and the topic's max.message.bytes"
         )));
     }
-    Ok(Some(line))
+    Ok(line)
 }
 
 fn only_empty_lines_follow(input: &mut impl BufRead) -> io::Result<bool> {
@@ -205,7 +220,7 @@ fn only_empty_lines_follow(input: &mut impl BufRead) -> io::Result<bool> {
 
 fn split_once<'a>(text: &'a [u8], separator: &str) -> Option<(&'a [u8], &'a [u8])> {
     let separator = separator.as_bytes();
-    let at = text.windows(separator.len().max(1)).position(|window| window == separator)?;
+    let at = memchr_iter(*separator.first()?, text).find(|at| text[*at..].starts_with(separator))?;
     Some((&text[..at], &text[at + separator.len()..]))
 }
 

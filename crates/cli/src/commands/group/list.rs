@@ -3,7 +3,7 @@
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
-use client::{ClientError, ClusterClient, ClusterTopic, CoordinatedGroup, NamedPartition, OffsetAt};
+use client::{ClusterClient, ClusterTopic, CoordinatedGroup, NamedPartition, OffsetAt};
 use common::types::counted;
 use futures_util::future::join_all;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 const COLUMNS: &[&str] = &["group", "state", "coordinator", "protocol", "members", "lag"];
-/// The number of groups that are described at the same time.
-const PARALLEL: usize = 8;
+/// The groups of one coordinator that are described at the same time.
+const PAGE: usize = 1000;
 /// For the groups and again for the end offsets, unless the user has asked for the lag.
 const PATIENCE: Duration = Duration::from_secs(3);
 
@@ -65,24 +65,29 @@ pub async fn list(
 }
 
 /// Omits the groups that cannot be described, and tells whether the time was enough. Groups with members come first.
-async fn positions<'a>(
+async fn positions(
     cluster: &ClusterClient,
-    groups: &'a [CoordinatedGroup],
+    groups: &[CoordinatedGroup],
     patience: Duration,
-) -> (BTreeMap<&'a str, GroupPosition>, bool) {
+) -> (BTreeMap<String, GroupPosition>, bool) {
     let (unused, active): (Vec<_>, Vec<_>) = groups.iter().partition(|group| group.state == "Empty");
-    let ordered = [active, unused].concat();
-    let describe = async |first: usize| {
+    // A coordinator that hangs must not hold up the others.
+    let mut by_coordinator = BTreeMap::<i32, Vec<_>>::new();
+    active
+        .into_iter()
+        .chain(unused)
+        .for_each(|group| by_coordinator.entry(group.coordinator).or_default().push(group));
+    let describe = async |own: &Vec<&CoordinatedGroup>| {
         let (mut cluster, mut found) = (cluster.fork(), vec![]);
         let all = async {
-            for group in ordered.iter().skip(first).step_by(PARALLEL) {
-                found.extend(GroupPosition::of(&mut cluster, group).await.map(|it| (&*group.group, it)));
+            for page in own.chunks(PAGE) {
+                found.extend(GroupPosition::of_each(&mut cluster, page).await);
             }
         };
         let is_complete = timeout(patience, all).await.is_ok();
         (found, is_complete)
     };
-    let parts = join_all((0..PARALLEL).map(describe)).await;
+    let parts = join_all(by_coordinator.values().map(describe)).await;
     let is_complete = parts.iter().all(|(_, is_complete)| *is_complete);
     (parts.into_iter().flat_map(|(found, _)| found).collect(), is_complete)
 }
@@ -109,14 +114,30 @@ async fn end_offsets(
 }
 
 impl GroupPosition {
-    async fn of(cluster: &mut ClusterClient, group: &CoordinatedGroup) -> Result<GroupPosition, ClientError> {
-        if group.is_share() {
-            let members = cluster.share_group(&group.group).await?.map_or(0, |found| found.members.len());
-            let shared = cluster.shared_offsets(&group.group).await?.values().map(|it| it.lag).collect();
-            return Ok(GroupPosition { members, shared, ..GroupPosition::default() });
+    /// Omits the groups that cannot be described.
+    async fn of_each(
+        cluster: &mut ClusterClient,
+        groups: &[&CoordinatedGroup],
+    ) -> Vec<(String, GroupPosition)> {
+        let names = |is_share| {
+            Vec::from_iter(groups.iter().filter(|it| it.is_share() == is_share).map(|it| it.group.clone()))
+        };
+        let mut positions = vec![];
+        for (group, found) in cluster.describe_groups(&names(false)).await {
+            let Ok(found) = found else { continue };
+            positions.push((
+                group,
+                GroupPosition { members: found.members.len(), committed: found.committed, shared: vec![] },
+            ));
         }
-        let found = cluster.group(&group.group).await?;
-        Ok(GroupPosition { members: found.members.len(), committed: found.committed, shared: vec![] })
+        let mut offsets = cluster.shared_offsets_of(&names(true)).await;
+        for (group, found) in cluster.describe_share_groups(&names(true)).await {
+            let (Ok(found), Some(Ok(offsets))) = (found, offsets.remove(&group)) else { continue };
+            let (members, shared) =
+                (found.map_or(0, |it| it.members.len()), offsets.values().map(|it| it.lag).collect());
+            positions.push((group, GroupPosition { members, shared, ..GroupPosition::default() }));
+        }
+        positions
     }
 
     /// `None` if the group has no offsets, or the lag of one is unknown: a part of the sum would look like less lag.

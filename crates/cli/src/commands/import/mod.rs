@@ -13,7 +13,7 @@ mod settings;
 
 use crate::operations::log_dir;
 use crate::operations::target::ClusterArgs;
-use crate::operations::topic_limits::set_command;
+use crate::operations::topic_limits::{TopicLimits, set_command};
 use crate::operations::topics::{add_partitions, creatable, create};
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
@@ -21,10 +21,10 @@ use crate::terminal::output::{Table, bytes, tell};
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::confirm;
 use clap::Args;
-use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition};
+use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition, OffsetAt};
 use common::types::counted;
 use compare::{ComparedPartition, Comparison, MissingRecords, compare};
-use copy::copy_partition;
+use copy::{DirectoryCopy, PartitionCopy};
 use not_copied::NotCopied;
 use partition_files::PartitionFiles;
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +100,7 @@ struct Import<'a> {
     not_copied: NotCopied,
 }
 
-impl Import<'_> {
+impl<'a> Import<'a> {
     /// The topics of the directory that exist in the cluster, by name.
     async fn known_topics(&mut self) -> Result<BTreeMap<String, ClusterTopic>, ClientError> {
         let topics: BTreeSet<&String> = self.partitions.keys().map(|(topic, _)| topic).collect();
@@ -113,12 +113,17 @@ impl Import<'_> {
         &mut self,
         known: &BTreeMap<String, ClusterTopic>,
     ) -> Result<BTreeMap<NamedPartition, Comparison>, ClientError> {
+        let leaders = known.values().flat_map(ClusterTopic::known_leaders);
+        let leaders = Vec::from_iter(leaders.filter(|(place, _)| self.partitions.contains_key(place)));
+        // After an error, each partition reports its own.
+        let ends = self.cluster.offsets(&leaders, OffsetAt::End).await.unwrap_or_default();
         let mut outcomes = BTreeMap::new();
         for (place, files) in self.partitions {
-            let mut partitions = known.get(&place.0).into_iter().flat_map(|topic| &topic.partitions);
-            let compared = match partitions.find(|partition| partition.index == place.1) {
-                Some(_) => compare(&mut self.cluster, place, files).await,
-                None => Ok(ComparedPartition::new_partition(files)),
+            let exists = known.get(&place.0).is_some_and(|topic| (place.1 as usize) < topic.partitions.len());
+            let compared = if exists && ends.get(place) != Some(&0) {
+                compare(&mut self.cluster, place, files).await
+            } else {
+                Ok(ComparedPartition::new_partition(files))
             };
             files.damage.iter().for_each(|damage| self.not_copied.add(place, damage));
             let undecided = files.contents.undecided();
@@ -235,44 +240,59 @@ impl Import<'_> {
         }
     }
 
-    /// Copies one partition after the other. A partition that fails does not stop the others.
+    /// Leaves out the partitions whose leader is unknown.
+    async fn plan_copy(
+        &mut self,
+        missing: BTreeMap<NamedPartition, MissingRecords>,
+    ) -> Result<DirectoryCopy<'a>, ClientError> {
+        let mut names = Vec::from_iter(missing.keys().map(|(topic, _)| topic.clone()));
+        names.dedup();
+        let found = self.cluster.each_topic(&names).await?;
+        let mut leaders = BTreeMap::from_iter(found.iter().flatten().flat_map(ClusterTopic::known_leaders));
+        // Without the settings, no batches are merged.
+        let settings = settings::describe(&mut self.cluster, &names).await.unwrap_or_default();
+        let budgets =
+            settings.into_iter().map(|(topic, values)| (topic, TopicLimits::new(values).batch_budget()));
+        let budgets = BTreeMap::from_iter(budgets);
+        let (mut copy, producer) = (DirectoryCopy::new(), self.cluster.new_producer().await?);
+        for (place, records) in missing {
+            let leader = match leaders.remove(&place) {
+                Some(leader) => Ok(leader),
+                None => self.cluster.leader(&place).await,
+            };
+            let (files, budget) = (&self.partitions[&place], budgets.get(&place.0).copied().unwrap_or(0));
+            match leader {
+                Ok(leader) => copy.add((place, leader), (files, records), producer, budget),
+                Err(error) => self.not_copied.add(&place, error),
+            }
+        }
+        Ok(copy)
+    }
+
     async fn copy(&mut self, missing: BTreeMap<NamedPartition, MissingRecords>) -> Result<(), CommandError> {
         let mut progress =
             Progress::begin("if the import is interrupted, run the same command again to continue")?;
-        let mut left: u64 = missing.keys().map(|place| self.partitions[place].bytes).sum();
-        let mut copied = 0;
-        let mut lost = None;
+        let mut copy = self.plan_copy(missing).await?;
+        let copied = |copy: &DirectoryCopy<'_>| bytes(copy.partitions.iter().map(|it| it.copied_bytes).sum());
         let mut stop = Interruption::listen()?;
-        for (place, records) in missing {
-            if let Some(why) = &lost {
-                self.not_copied.add(&place, why);
-                continue;
-            }
-            let files = &self.partitions[&place];
-            let what = format!("copying {}-{}", place.0, place.1);
-            let before = left;
-            let on_batch = |size: u64| {
-                left = left.saturating_sub(size);
-                copied += size;
-                progress.show(&what, left)
-            };
-            let copying = copy_partition(&mut self.cluster, &place, files, records, on_batch);
-            let Some(outcome) = stop.cancel(copying).await else {
+        while !copy.is_finished() {
+            if stop.cancel(copy.advance(&mut self.cluster)).await.is_none() {
                 progress.end()?;
-                let advice = format!("copied {}; run the same command again to continue", bytes(copied));
+                let advice = format!("copied {}; run the same command again to continue", copied(&copy));
                 return Err(CommandError::Interrupted.with_advice(advice));
-            };
-            match outcome {
-                Ok(damage) => damage.into_iter().for_each(|damage| self.not_copied.add(&place, damage)),
-                Err(error) => {
-                    self.not_copied.add(&place, &error);
-                    lost = error.is_lost_cluster().then(|| error.to_string());
-                }
             }
-            left = before.saturating_sub(files.bytes);
+            let unfinished = || copy.partitions.iter().filter(|it| it.error.is_none() && !it.is_complete());
+            let left = unfinished().map(|it| it.files.bytes.saturating_sub(it.copied_bytes)).sum();
+            if let count @ 1.. = unfinished().count() {
+                progress.show(&format!("copying {}", counted(count, "partition")), left)?;
+            }
+        }
+        for PartitionCopy { place, damage, error, .. } in &copy.partitions {
+            damage.iter().for_each(|damage| self.not_copied.add(place, damage));
+            error.iter().for_each(|error| self.not_copied.add(place, error));
         }
         progress.end()?;
-        Ok(tell(&format!("copied {}", bytes(copied)))?)
+        Ok(tell(&format!("copied {}", copied(&copy)))?)
     }
 }
 

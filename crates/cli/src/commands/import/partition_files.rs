@@ -6,8 +6,8 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use storage::batch::{
-    BatchBuilder, BatchError, BatchHeader, EndTxn, HEADER_LEN, Header, Outcome, Prepared, ProducerFields,
-    RawBatch, TimestampType, records,
+    BatchBuilder, BatchError, BatchHeader, EndTxn, HEADER_LEN, Header, Outcome, Prepared, RawBatch,
+    TimestampType, records,
 };
 use storage::compress::{Codec, Compression};
 use storage::disk::{Disk, File, Open, os_code};
@@ -177,8 +177,8 @@ impl PartitionFiles {
     }
 
     fn is_committed(&self, header: &BatchHeader) -> bool {
-        let markers = self.markers.get(&header.producer_id).into_iter().flatten();
-        let end = markers.into_iter().find(|marker| marker.offset > header.base_offset);
+        let markers = self.markers.get(&header.producer_id).map_or(&[][..], Vec::as_slice);
+        let end = markers.get(markers.partition_point(|marker| marker.offset <= header.base_offset));
         let attributes = header.attributes;
         let is_committed = end.and_then(|marker| marker.outcome) == Some(Outcome::Commit);
         !attributes.is_control()
@@ -326,36 +326,32 @@ impl OpenSegment {
     }
 }
 
-/// The records of a batch from the offset `from` on, as `producer` sends them. They stay compressed, unless some of
-/// them were removed or the log has set their times. `None` if there are none.
-pub fn produced(batch: &RawBatch, from: i64, producer: ProducerFields) -> Result<Option<Prepared>, String> {
-    let header = batch.header;
-    let attributes = batch.header.attributes;
+/// The records of batches from the offset `from` on, as one batch of a producer. A single batch stays compressed, unless
+/// some of its records were removed or the log has set their times. `None` if there are no records.
+pub fn produced(batches: &[RawBatch], from: i64) -> Result<Option<Prepared>, String> {
+    let Some(first @ RawBatch { header, .. }) = batches.first() else { return Ok(None) };
+    let attributes = header.attributes;
     let is_whole = header.count == header.last_offset_delta + 1 && header.base_offset >= from;
     let has_own_times =
         attributes.timestamp_type() == TimestampType::CreateTime && !attributes.has_delete_horizon();
-    if is_whole && has_own_times {
+    if batches.len() == 1 && is_whole && has_own_times {
         let header = BatchHeader {
             base_offset: 0,
             partition_leader_epoch: LeaderEpoch::NONE,
             attributes: attributes.with_transactional(false),
-            producer_id: producer.id,
-            producer_epoch: producer.epoch,
-            base_sequence: producer.base_sequence,
-            ..header
+            ..*header
         };
-        return Prepared::sealed(header, batch.body()).map(Some).map_err(|error| error.to_string());
+        return Prepared::sealed(header, first.body()).map(Some).map_err(|error| error.to_string());
     }
-    let found = records(batch, MAX_BATCH_BYTES).map_err(|error| error.to_string())?;
-    let codec = attributes.codec().unwrap_or(Codec::None);
-    let mut builder = BatchBuilder::new(Compression::from(codec)).producer(producer);
-    for record in &found {
-        let record = record.map_err(|error| error.to_string())?;
-        if record.offset < from {
-            continue;
+    let mut builder = BatchBuilder::new(Compression::from(attributes.codec().unwrap_or(Codec::None)));
+    for batch in batches {
+        for record in &records(batch, MAX_BATCH_BYTES).map_err(|error| error.to_string())? {
+            let record = record.map_err(|error| error.to_string())?;
+            if record.offset >= from {
+                let headers: Vec<Header<'_>> = record.headers.collect();
+                builder.push(record.timestamp, record.key, record.value, &headers);
+            }
         }
-        let headers: Vec<Header<'_>> = record.headers.collect();
-        builder.push(record.timestamp, record.key, record.value, &headers);
     }
     if builder.is_empty() {
         return Ok(None);
@@ -387,17 +383,15 @@ mod tests {
         placed(EndTxn { outcome, coordinator_epoch: LeaderEpoch(0) }.batch(producer, 0, 1).unwrap(), offset)
     }
 
-    const PRODUCER: ProducerFields = ProducerFields { id: 9, epoch: 1, base_sequence: 3 };
-
     /// The committed records, and the damage.
     fn values(dir: &Path, start: i64) -> Result<(Vec<String>, Option<String>), String> {
         let files = PartitionFiles::open(Arc::new(RealDisk), dir, start)?;
         let mut batches = files.batches();
         let mut values = vec![];
         while let Some(stored) = files.next_committed(&mut batches, start)? {
-            let bytes = produced(&stored, start, PRODUCER)?.unwrap().to_bytes();
+            let bytes = produced(&[stored], start)?.unwrap().to_bytes();
             let batch = RawBatch::first(&bytes).unwrap();
-            assert_eq!((batch.header.producer_id, batch.header.base_offset), (PRODUCER.id, 0));
+            assert_eq!((batch.header.attributes.is_transactional(), batch.header.base_offset), (false, 0));
             batch.check_crc().unwrap();
             let found = records(&batch, MAX_BATCH_BYTES).unwrap();
             values.extend(

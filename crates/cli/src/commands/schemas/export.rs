@@ -8,11 +8,13 @@ use common::problems::shell_word;
 use schema::SubjectVersion;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 /// Subjects between two lines of progress.
-const PROGRESS_STEP: usize = 2000;
+const PROGRESS_STEP: usize = 4 * PAGE;
+/// Subjects that are read at the same time.
+const PAGE: usize = 500;
 const UNKNOWN_HIGHEST_ID: &str = "warning: the highest id of the registry cannot be read, so the ids of permanently \
     deleted schemas may be assigned again after an import";
 
@@ -32,33 +34,42 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
     screen.need_terminal()?;
     let configured: BTreeSet<String> = registry.get("/subjects?configured=true".into()).await?;
     let with_versions: BTreeSet<String> = registry.get("/subjects?deleted=true".into()).await?;
-    let subjects = &configured | &with_versions;
-    let mut readable_id = None;
-    for (subject, count) in subjects.iter().map(Some).chain([None]).zip(1..) {
-        let config = if_found(registry.get(setting_of("config", subject.map(|name| &**name))).await)?;
-        let versions = match subject.filter(|name| with_versions.contains(*name)) {
-            Some(subject) => {
-                if config.is_some() {
-                    refuse_alias(registry, subject, "the export is incomplete").await?;
-                }
-                registry.versions(subject).await?
+    let subjects = Vec::from_iter(configured.union(&with_versions).map(String::as_str));
+    let mut listed = registry.all_versions().await?;
+    let (mut readable_id, mut count) = (None, 0);
+    for page in subjects.chunks(PAGE) {
+        // Another registry ignores `configured`, and lists the live subjects.
+        let asked = Vec::from_iter(
+            page.iter().copied().filter(|name| listed.is_none() || configured.contains(*name)),
+        );
+        let configs =
+            registry.get_each(asked.iter().map(|name| setting_of("config", Some(name))).collect()).await?;
+        let mut configs = BTreeMap::from_iter(asked.into_iter().zip(configs));
+        let named = Vec::from_iter(page.iter().copied().filter(|name| with_versions.contains(*name)));
+        let versions = match &mut listed {
+            Some(listed) => named.iter().map(|name| listed.remove(*name).unwrap_or_default()).collect(),
+            None => registry.versions_of_each(&named).await?,
+        };
+        let mut versions = BTreeMap::from_iter(named.into_iter().zip(versions));
+        for subject in page {
+            let config: Option<Map<String, Value>> = if_found(configs.remove(subject).transpose())?.flatten();
+            if versions.contains_key(subject) && config.as_ref().is_some_and(|it| it.contains_key("alias")) {
+                refuse_alias(registry, subject, "the export is incomplete").await?;
             }
-            None => vec![],
-        };
-        readable_id = versions.iter().find_map(|version| version.id).or(readable_id);
-        let retired_id = match subject {
-            None => highest_id_if_retired(registry, readable_id, screen).await?,
-            Some(_) => None,
-        };
-        writeln!(
-            stdout(),
-            "{}",
-            json!(ExportedSubject { subject: subject.cloned(), config, versions, retired_id })
-        )?;
+            let versions = versions.remove(subject).unwrap_or_default();
+            readable_id = versions.iter().find_map(|version| version.id).or(readable_id);
+            let line =
+                ExportedSubject { subject: Some(subject.to_string()), config, versions, retired_id: None };
+            writeln!(stdout(), "{}", json!(line))?;
+        }
+        count += page.len();
         if count % PROGRESS_STEP == 0 {
             screen.tell(format!("{count} of {} subjects", subjects.len()))?;
         }
     }
+    let config = if_found(registry.get(setting_of("config", None)).await)?;
+    let retired_id = highest_id_if_retired(registry, readable_id, screen).await?;
+    writeln!(stdout(), "{}", json!(ExportedSubject { subject: None, config, versions: vec![], retired_id }))?;
     if is_stdout_closed() {
         return Err(CommandError::Refused("the output was closed, so the export is incomplete".into()));
     }

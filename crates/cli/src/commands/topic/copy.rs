@@ -2,37 +2,29 @@
 
 mod pending;
 mod settings;
+mod writer;
 
 use crate::operations::completion::{group_names, topic_names};
-use crate::operations::consume::{RecordSelection, RecordSink, consume};
+use crate::operations::consume::{RecordSelection, consume};
 use crate::operations::position::{POSITIONS, Position};
 use crate::operations::schedules::{ScheduleRole, schedule_role};
 use crate::operations::schemas::decoder::RecordDecoder;
 use crate::operations::search::SearchArgs;
 use crate::operations::target::ClusterArgs;
-use crate::operations::topic_identity::TopicIdentity;
-use crate::operations::topic_limits::{RecordExtent, TopicLimits, set_command};
+use crate::operations::topic_limits::{TopicLimits, set_command};
 use crate::terminal::arguments::codec;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::output::{tell, warn};
-use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClientError, ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition, partition_of};
-use common::timing::max_encoded_size;
-use common::types::counted;
+use client::{ClusterClient, ClusterTopic};
 use config::{QUEUE_GROUPS, TopicSetting};
 use settings::{SourceSettings, TargetCheck};
-use std::collections::BTreeMap;
 use std::sync::Arc;
-use storage::batch::{BatchBuilder, ProducerFields, next_sequence};
 use storage::compress::Codec;
-use storage::schema_id::RecordPart;
-
-/// A batch does not grow beyond this size.
-const BATCH_BYTES: usize = 256 << 10;
+use writer::TopicWriter;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct CopyArgs {
@@ -116,11 +108,13 @@ impl CopyArgs {
         for source in &found {
             settings.create_target(&mut target, source, &self.to, is_same_cluster, &configs).await?;
         }
-        let mut writer = TopicWriter::open(target, self.to.clone(), partitions, self.compression).await?;
+        let mut writer =
+            TopicWriter::open(target, [&self.topic, &self.to], partitions, self.compression).await?;
         writer.warns_of_schema_ids = !is_same_cluster;
         let mut stop = Interruption::listen()?;
         let outcome = if is_schedule {
-            let copied = stop.cancel(self.copy_pending(cluster, &sources, &role, &mut writer)).await;
+            let copied =
+                stop.cancel(self.copy_pending(cluster, (&found, &sources), &role, &mut writer)).await;
             copied.unwrap_or(Err(CommandError::Interrupted)).map_err(|error| match writer.written {
                 0 if !stop.is_received() => error,
                 count => {
@@ -199,7 +193,7 @@ impl CopyArgs {
         if let Some(how) = read.continuation {
             advice += &format!("; {how}");
         }
-        if writer.is_writing {
+        if writer.has_unwritten() {
             advice += "; resuming may duplicate the last records";
         }
         read.outcome.map_err(|error| error.with_advice(advice))
@@ -220,148 +214,5 @@ impl CopyArgs {
             committed: true,
             is_strict: true,
         }
-    }
-}
-
-/// Writes records to a topic, with their keys, headers and times.
-struct TopicWriter {
-    cluster: ClusterClient,
-    partitions: Vec<TargetPartition>,
-    /// Records keep the number of their partition. Otherwise the key chooses it, as in Java clients.
-    keeps_partitions: bool,
-    codec: Codec,
-    progress: Progress,
-    written: usize,
-    /// A write has begun and not completed.
-    is_writing: bool,
-    /// The target is in another cluster, and no record with a schema id has been seen yet.
-    warns_of_schema_ids: bool,
-    /// The source offset of the last acknowledged record, by source partition and target partition.
-    acknowledged: BTreeMap<(i32, usize), i64>,
-    identity: TopicIdentity,
-    limits: TopicLimits,
-    extent: RecordExtent,
-}
-
-struct TargetPartition {
-    place: NamedPartition,
-    leader: i32,
-    producer: ProducerFields,
-}
-
-impl TopicWriter {
-    /// `partitions` is the partition count of the source.
-    async fn open(
-        mut cluster: ClusterClient,
-        topic: String,
-        partitions: usize,
-        codec: Codec,
-    ) -> Result<TopicWriter, ClientError> {
-        let names = [topic];
-        let leaders = cluster.retry_for_new_topic(async |client| {
-            let topics = client.topics(&names).await?;
-            Ok(topics.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat())
-        });
-        let leaders = leaders.await?;
-        let producer = cluster.new_producer().await?;
-        let partition = |(place, leader)| TargetPartition { place, leader, producer };
-        Ok(TopicWriter {
-            limits: TopicLimits::of(&mut cluster, &names[0]).await?,
-            identity: TopicIdentity::of(&mut cluster, &names).await?,
-            cluster,
-            keeps_partitions: leaders.len() == partitions,
-            partitions: leaders.into_iter().map(partition).collect(),
-            codec,
-            progress: Progress::without_hint(),
-            written: 0,
-            is_writing: false,
-            warns_of_schema_ids: false,
-            acknowledged: BTreeMap::new(),
-            extent: RecordExtent::default(),
-        })
-    }
-
-    fn target_of(&self, record: &ConsumedRecord) -> usize {
-        match &record.key {
-            Some(key) if !self.keeps_partitions => partition_of(key, self.partitions.len()),
-            _ => record.partition as usize % self.partitions.len(),
-        }
-    }
-
-    async fn send(&mut self, at: usize, records: &[&ConsumedRecord]) -> Result<(), ClientError> {
-        let TargetPartition { place, leader, producer } = &mut self.partitions[at];
-        let batch = self.limits.fitting_batch(self.codec, &|batch| push(batch.producer(*producer), records));
-        let batch = batch.map_err(ClientError::unwritable)?;
-        self.cluster.append_once(place, leader, batch.to_bytes()).await?;
-        producer.base_sequence = next_sequence(batch.header.last_sequence());
-        self.written += records.len();
-        self.acknowledged.extend(records.iter().map(|record| ((record.partition, at), record.offset)));
-        Ok(())
-    }
-
-    /// Writes each record to the partition with this index.
-    async fn write_to(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
-        let outcome = self.send_batches(records).await;
-        // A recreated topic can also be the cause of a failure.
-        self.identity.verify(&mut self.cluster).await?;
-        outcome
-    }
-
-    async fn send_batches(&mut self, records: &[(usize, &ConsumedRecord)]) -> Result<(), CommandError> {
-        self.is_writing = true;
-        let max_bytes = self.limits.batch_budget(BATCH_BYTES);
-        let mut open: BTreeMap<usize, (Vec<&ConsumedRecord>, usize)> = BTreeMap::new();
-        for &(at, record) in records {
-            let size = encoded_size(record);
-            let (batch, bytes) = open.entry(at).or_default();
-            if !batch.is_empty() && *bytes + size > max_bytes {
-                self.send(at, &std::mem::take(batch)).await?;
-                *bytes = 0;
-            }
-            batch.push(record);
-            *bytes += size;
-            self.extent.add_time(record.timestamp);
-        }
-        for (at, (batch, _)) in open {
-            self.send(at, &batch).await?;
-        }
-        self.is_writing = false;
-        Ok(self.progress.show_line(&counted(self.written, "record"))?)
-    }
-}
-
-fn encoded_size(record: &ConsumedRecord) -> usize {
-    max_encoded_size(record.key.as_deref(), record.value.as_deref(), record.raw_headers())
-}
-
-fn push(mut batch: BatchBuilder, records: &[&ConsumedRecord]) -> BatchBuilder {
-    for record in records {
-        let headers: Vec<_> = record.raw_headers().collect();
-        batch.push(record.timestamp, record.key.as_deref(), record.value.as_deref(), &headers);
-    }
-    batch
-}
-
-impl RecordSink for TopicWriter {
-    async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
-        let has_id = |it: &&ConsumedRecord| {
-            it.value.iter().any(|value| RecordPart::Value.split(value, it.raw_headers()).is_some())
-        };
-        if self.warns_of_schema_ids && records.iter().any(has_id) {
-            self.warns_of_schema_ids = false;
-            warn(
-                "warning: the records seem to contain schema ids, which another registry would misread; if the \
-                 target's registry is empty, fill it with drave schema export and import; if it has other ids, add \
-                 the schemas there, and instead of a copy, pipe drave consume --decode --output json into drave \
-                 produce --encode",
-            );
-        }
-        let placed: Vec<_> = records.iter().map(|record| (self.target_of(record), *record)).collect();
-        self.write_to(&placed).await
-    }
-
-    fn has_written(&self, record: &ConsumedRecord) -> bool {
-        let last = self.acknowledged.get(&(record.partition, self.target_of(record)));
-        !self.identity.is_recreated && last.is_some_and(|last| record.offset <= *last)
     }
 }

@@ -55,8 +55,9 @@ impl GroupDeletion {
 
     /// Deletes the groups, and prints the outcome.
     pub async fn run(&mut self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
+        let outcomes = cluster.delete_groups(&self.groups).await;
         for group in std::mem::take(&mut self.groups) {
-            match cluster.delete_group(&group).await {
+            match &outcomes[&group] {
                 Ok(()) => self.groups.push(group),
                 Err(error) => self.failed.push((group, error.to_string())),
             }

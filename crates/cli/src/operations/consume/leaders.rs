@@ -2,17 +2,23 @@
 
 use super::RecordSelection;
 use crate::terminal::error::CommandError;
-use client::{ClientError, ClusterClient, NamedPartition};
+use client::{ClientError, ClusterClient, ClusterTopic, NamedPartition};
 use common::types::ErrorCode;
-use std::collections::BTreeMap;
 
 /// The partitions with their leaders.
 pub async fn partitions(
     cluster: &mut ClusterClient,
     reading: &RecordSelection<'_>,
 ) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
+    selected(&cluster.topics(reading.topics).await?, reading)
+}
+
+pub fn selected(
+    topics: &[ClusterTopic],
+    reading: &RecordSelection<'_>,
+) -> Result<Vec<(NamedPartition, i32)>, CommandError> {
     let mut partitions = vec![];
-    for topic in cluster.topics(reading.topics).await? {
+    for topic in topics {
         partitions.extend(topic.leaders_of(|index| reading.partition.is_none_or(|wanted| wanted == index))?);
     }
     match (partitions.is_empty(), reading.partition) {
@@ -23,13 +29,6 @@ pub async fn partitions(
 
 /// Whether a partition may have another leader or another start.
 pub fn has_moved(error: &ClientError) -> bool {
-    error.is_transient() || error.code() == Some(ErrorCode::OffsetOutOfRange) || error.is_outage()
-}
-
-pub fn by_leader(partitions: &[(NamedPartition, i32)]) -> BTreeMap<i32, Vec<NamedPartition>> {
-    let mut leaders: BTreeMap<i32, Vec<NamedPartition>> = BTreeMap::new();
-    for (place, leader) in partitions {
-        leaders.entry(*leader).or_default().push(place.clone());
-    }
-    leaders
+    let codes = [ErrorCode::OffsetOutOfRange, ErrorCode::UnknownTopicId];
+    error.is_transient() || error.is_outage() || error.code().is_some_and(|code| codes.contains(&code))
 }

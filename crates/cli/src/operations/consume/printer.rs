@@ -10,6 +10,9 @@ use std::io::{self, ErrorKind, IsTerminal, Write, stdout};
 use std::sync::mpsc;
 use tokio::sync::oneshot;
 
+/// The buffer returns, to be filled again.
+type Printed = io::Result<Vec<u8>>;
+
 pub struct Printer {
     format: RecordFormat,
     /// Continues after a record that does not have the expected type.
@@ -18,7 +21,7 @@ pub struct Printer {
     /// The types of the next records, if they are decoded.
     types: VecDeque<PartTypes>,
     buffer: Vec<u8>,
-    writer: mpsc::Sender<(Vec<u8>, oneshot::Sender<io::Result<()>>)>,
+    writer: mpsc::Sender<(Vec<u8>, oneshot::Sender<Printed>)>,
 }
 
 impl Printer {
@@ -27,7 +30,8 @@ impl Printer {
         let (writer, queue) = mpsc::channel::<(Vec<u8>, oneshot::Sender<_>)>();
         std::thread::Builder::new().spawn(move || {
             for (bytes, reply) in queue {
-                let _ = reply.send(stdout().write_all(&bytes).and_then(|()| stdout().flush()));
+                let written = stdout().write_all(&bytes).and_then(|()| stdout().flush());
+                let _ = reply.send(written.map(|()| bytes));
             }
         })?;
         Ok(Printer {
@@ -55,10 +59,15 @@ impl Printer {
         Ok(false)
     }
 
-    pub async fn flush(&mut self) -> io::Result<()> {
+    pub async fn print(&mut self) -> io::Result<()> {
+        if self.buffer.is_empty() {
+            return Ok(());
+        }
         let (reply, written) = oneshot::channel();
         self.writer.send((std::mem::take(&mut self.buffer), reply)).map_err(|_| ErrorKind::BrokenPipe)?;
-        written.await.map_err(|_| ErrorKind::BrokenPipe)?
+        self.buffer = written.await.map_err(|_| ErrorKind::BrokenPipe)??;
+        self.buffer.clear();
+        Ok(())
     }
 }
 
@@ -71,7 +80,7 @@ impl RecordSink for Printer {
 
     async fn write(&mut self, records: &[&ConsumedRecord]) -> Result<(), CommandError> {
         let formatted = records.iter().try_for_each(|record| self.push(record).map(drop));
-        self.flush().await?;
+        self.print().await?;
         Ok(formatted?)
     }
 }

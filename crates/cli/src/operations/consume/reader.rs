@@ -1,6 +1,6 @@
 //! Reads a selection of records, alone or as a member of a consumer group.
 
-use super::leaders::{by_leader, has_moved, partitions};
+use super::leaders::{has_moved, partitions, selected};
 use super::transactions::{BlockedPartitions, limit_to_stable};
 use super::{RecordSelection, RecordSink, select_decoded};
 use crate::operations::position::{Position, shift};
@@ -8,14 +8,17 @@ use crate::operations::topic_identity::TopicIdentity;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::output::warn;
-use client::{ClientError, ClusterClient, ConsumedRecord, GroupMembership, NamedPartition, OffsetAt};
+use client::{
+    ClientError, ClusterClient, ConsumedRecord, GroupMembership, NamedPartition, OffsetAt, PartitionRange,
+    ReadRecords, RecordReader,
+};
 use common::types::counted;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The longest time without a look at the other leaders.
+/// The longest time without a heartbeat.
 const WAIT: Duration = Duration::from_millis(500);
 /// As in Java clients. Added partitions are detected at the same interval.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
@@ -46,7 +49,8 @@ pub async fn consume(
         member,
         initial: BTreeSet::new(),
         partition_count: 0,
-        leaders: BTreeMap::new(),
+        leaders: vec![],
+        reader: RecordReader::default(),
         positions: BTreeMap::new(),
         written: BTreeMap::new(),
         ends: None,
@@ -61,6 +65,11 @@ pub async fn consume(
         last_commit: Instant::now(),
     };
     let outcome = consumer.run(sink, stop).await;
+    let flushed = stop.finish(sink.flush()).await.unwrap_or(Err(CommandError::Interrupted));
+    if !consumer.identity.is_recreated {
+        consumer.written.extend(sink.buffered());
+    }
+    let outcome = flushed.and(outcome);
     let left = stop.finish(consumer.leave()).await.unwrap_or_else(|| {
         Err(CommandError::Refused("interrupted before the offsets were committed".into()))
     });
@@ -80,8 +89,10 @@ struct Consumption<'a> {
     initial: BTreeSet<NamedPartition>,
     /// Includes the partitions of other group members.
     partition_count: usize,
-    leaders: BTreeMap<i32, Vec<NamedPartition>>,
-    /// The next offsets to fetch.
+    /// The partitions that this command reads.
+    leaders: Vec<(NamedPartition, i32)>,
+    reader: RecordReader,
+    /// The next offsets to read.
     positions: BTreeMap<NamedPartition, i64>,
     /// The next offsets to write to the sink. A group commits them.
     written: BTreeMap<NamedPartition, i64>,
@@ -104,25 +115,20 @@ impl Consumption<'_> {
     /// The sink gets time to finish after a signal, so that a group commits exactly the records that it has.
     async fn run(&mut self, sink: &mut impl RecordSink, stop: &mut Interruption) -> Result<(), CommandError> {
         stop.cancel(self.begin()).await.ok_or(CommandError::Interrupted)??;
-        if self.selection.until.is_some() {
-            let identity = stop.cancel(TopicIdentity::of(self.cluster, self.selection.topics)).await;
-            self.identity = identity.ok_or(CommandError::Interrupted)??;
-        }
         while !self.is_complete() {
-            let records = stop.cancel(self.next()).await.ok_or(CommandError::Interrupted)??;
-            let verified = stop.cancel(self.identity.verify(self.cluster)).await;
+            let read = stop.cancel(self.next(sink)).await.unwrap_or(Err(CommandError::Interrupted));
             if self.identity.is_recreated {
                 // A group must not commit these offsets for the new topic.
                 self.written.clear();
             }
-            verified.ok_or(CommandError::Interrupted)??;
+            let ReadRecords { records, positions } = read?;
             if !records.is_empty() {
                 self.pass_on(&records, sink, stop).await?;
-                if self.selection.count != Some(self.count) {
-                    // Also past trailing markers and gaps.
-                    self.written.clone_from(&self.positions);
-                }
                 self.last_read = Instant::now();
+            }
+            if self.selection.count != Some(self.count) {
+                self.positions.extend(positions.iter().cloned());
+                self.written.extend(positions);
             }
         }
         let shortfall = self.shortfall.clone().filter(|_| self.selection.count != Some(self.count));
@@ -164,15 +170,17 @@ impl Consumption<'_> {
         }
     }
 
-    /// The next records, or an empty list after a while.
-    async fn next(&mut self) -> Result<Vec<ConsumedRecord>, CommandError> {
+    /// The next records, or none after a while.
+    async fn next(&mut self, sink: &mut impl RecordSink) -> Result<ReadRecords, CommandError> {
         if let Some(member) = &mut self.member
             && !self.cluster.keep_alive(member).await?
         {
+            sink.flush().await?;
             self.commit().await?;
             self.begin().await?;
         }
         if self.last_commit.elapsed() >= COMMIT_INTERVAL {
+            sink.flush().await?;
             self.commit().await?;
             if self.selection.until.is_none() {
                 self.include_added_partitions().await?;
@@ -182,26 +190,45 @@ impl Consumption<'_> {
             }
             self.last_commit = Instant::now();
         }
-        match self.read().await {
-            Ok(records) => {
-                self.has_fetched = true;
-                if records.is_empty() {
-                    self.written.clone_from(&self.positions);
+        sink.during(self.read()).await?
+    }
+
+    async fn read(&mut self) -> Result<ReadRecords, CommandError> {
+        match self.reader.read(self.cluster).await {
+            Ok(read) => {
+                if !self.reader.checks_ids() {
+                    self.identity.verify(self.cluster).await?;
                 }
-                Ok(records)
+                self.has_fetched = true;
+                Ok(read)
             }
             Err(error) if has_moved(&error) => {
                 sleep(RETRY_INTERVAL).await;
-                let mut partitions = partitions(self.cluster, self.selection).await?;
+                let topics = self.cluster.topics(self.selection.topics).await?;
+                self.identity.compare(&topics)?;
+                let mut partitions = selected(&topics, self.selection)?;
                 partitions.retain(|(place, _)| self.positions.contains_key(place));
-                self.leaders = by_leader(&partitions);
-                // Records that came before the error have not been written.
-                self.positions.clone_from(&self.written);
                 self.enter_range(&partitions).await?;
-                Ok(vec![])
+                self.written.clone_from(&self.positions);
+                self.start_reader(partitions);
+                Ok(ReadRecords::default())
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    fn start_reader(&mut self, partitions: Vec<(NamedPartition, i32)>) {
+        let range = |(place, leader): &(NamedPartition, i32)| PartitionRange {
+            place: place.clone(),
+            leader: *leader,
+            from: self.positions[place],
+            end: self.ends.as_ref().map(|ends| ends.get(place).copied().unwrap_or(0)),
+        };
+        let wait = WAIT.min(self.selection.max_silence.unwrap_or(WAIT));
+        let reader =
+            RecordReader::new(partitions.iter().map(range).collect(), self.selection.committed, wait);
+        self.reader = reader.with_ids(self.identity.ids());
+        self.leaders = partitions;
     }
 
     async fn include_added_partitions(&mut self) -> Result<(), CommandError> {
@@ -220,15 +247,17 @@ impl Consumption<'_> {
         }
         self.written.clone_from(&self.positions);
         self.partition_count = partitions.len();
-        self.leaders = by_leader(&partitions);
+        self.start_reader(partitions);
         Ok(())
     }
 
     /// Finds the partitions to read, and the offsets to begin at.
     async fn begin(&mut self) -> Result<(), CommandError> {
-        let mut partitions = partitions(self.cluster, self.selection).await?;
+        let topics = self.cluster.topics(self.selection.topics).await?;
+        let mut partitions = selected(&topics, self.selection)?;
         self.partition_count = partitions.len();
         if self.initial.is_empty() {
+            self.identity = TopicIdentity::of(if self.selection.until.is_some() { &topics } else { &[] });
             self.initial = partitions.iter().map(|(place, _)| place.clone()).collect();
         }
         let mut committed = BTreeMap::new();
@@ -275,7 +304,7 @@ impl Consumption<'_> {
             }
             self.ends = Some(ends);
         }
-        self.leaders = by_leader(&partitions);
+        self.start_reader(partitions);
         Ok(())
     }
 
@@ -345,34 +374,9 @@ impl Consumption<'_> {
     }
 
     fn is_complete(&self) -> bool {
-        let is_read = |ends: &BTreeMap<NamedPartition, i64>| {
-            ends.iter().all(|(place, end)| self.positions.get(place).is_none_or(|next| next >= end))
-        };
         self.selection.max_silence.is_some_and(|limit| self.last_read.elapsed() >= limit)
             || self.selection.count.is_some_and(|limit| self.count >= limit)
-            || self.ends.as_ref().is_some_and(is_read)
-    }
-
-    /// Asks each leader once.
-    async fn read(&mut self) -> Result<Vec<ConsumedRecord>, ClientError> {
-        let wait = WAIT.min(self.selection.max_silence.unwrap_or(WAIT)) / self.leaders.len().max(1) as u32;
-        if self.leaders.is_empty() {
-            // The other members of the group have all partitions.
-            sleep(wait).await;
-        }
-        let mut records = vec![];
-        for (leader, partitions) in &self.leaders {
-            let mut own = partitions.iter().map(|place| (place.clone(), self.positions[place])).collect();
-            let wait = if records.is_empty() { wait } else { Duration::ZERO };
-            records.extend(self.cluster.fetch(*leader, &mut own, wait, self.selection.committed).await?);
-            // A group must not commit records at the end and beyond: they are not written.
-            let end = |place: &NamedPartition| self.ends.as_ref()?.get(place).copied();
-            for (place, next) in own {
-                let next = end(&place).map_or(next, |end| next.min(end));
-                self.positions.insert(place, next);
-            }
-        }
-        Ok(records)
+            || self.ends.is_some() && self.reader.is_finished()
     }
 
     async fn pass_on<S: RecordSink>(
@@ -381,17 +385,10 @@ impl Consumption<'_> {
         sink: &mut S,
         stop: &mut Interruption,
     ) -> Result<(), CommandError> {
-        let mut next = BTreeMap::new();
-        let (mut found, mut decoding) = (vec![], Ok(()));
+        let (mut found, mut examined, mut decoding) = (Vec::with_capacity(records.len()), 0, Ok(()));
         for record in records {
             if self.selection.count.is_some_and(|limit| self.count + found.len() as u64 >= limit) {
                 break;
-            }
-            let place = (record.topic.clone(), record.partition);
-            // Records after the end were not selected, or written after the start.
-            let end = self.ends.as_ref().map(|ends| ends.get(&place).copied().unwrap_or(0));
-            if end.is_some_and(|end| record.offset >= end) {
-                continue;
             }
             let is_in_time = self.since.is_none_or(|since| record.timestamp >= since)
                 && self.before.is_none_or(|before| record.timestamp < before);
@@ -410,19 +407,20 @@ impl Consumption<'_> {
             if decoding.is_err() {
                 break;
             }
-            next.insert(place, record.offset + 1);
+            examined += 1;
         }
         let found = Vec::from_iter(found.iter().map(Cow::as_ref));
         let outcome = stop.finish(sink.write(&found)).await.unwrap_or(Err(CommandError::Interrupted));
+        let is_same_partition =
+            |a: &ConsumedRecord, b: &ConsumedRecord| a.partition == b.partition && a.topic == b.topic;
+        let last_examined = records[..examined].chunk_by(is_same_partition).filter_map(<[_]>::last);
+        self.written.extend(last_examined.map(|record| (record.place(), record.offset + 1)));
         if outcome.is_ok() {
             self.count += found.len() as u64;
         } else {
             // Each partition resumes at its first unwritten record.
-            for record in found.iter().rev().filter(|record| !sink.has_written(record)) {
-                next.insert((record.topic.clone(), record.partition), record.offset);
-            }
+            self.written.extend(found.iter().rev().map(|record| (record.place(), record.offset)));
         }
-        self.written.extend(next);
         outcome.and(decoding)
     }
 

@@ -175,7 +175,7 @@ impl SharedConsumption<'_> {
             .take(left)
             .try_for_each(|shared| printer.push(&shared.record).map(|is_printed| printed.push(is_printed)));
         // After a failure, the reader may have got none of them.
-        stop.finish(self.as_member(printer.flush())).await.ok_or(CommandError::Interrupted)??;
+        stop.finish(self.as_member(printer.print())).await.ok_or(CommandError::Interrupted)??;
         for (shared, is_printed) in received.iter_mut().zip(printed) {
             shared.acknowledgement =
                 if is_printed { self.selection.acknowledgement } else { AcknowledgeType::Reject };

@@ -24,15 +24,11 @@ impl BlockedPartitions {
     pub async fn report(
         &mut self,
         cluster: &mut ClusterClient,
-        leaders: &BTreeMap<i32, Vec<NamedPartition>>,
+        partitions: &[(NamedPartition, i32)],
         positions: &BTreeMap<NamedPartition, i64>,
     ) {
-        let mut partitions = vec![];
-        for (leader, places) in leaders {
-            partitions.extend(places.iter().map(|place| (place.clone(), *leader)));
-        }
         // The next fetch meets the same failure, and handles it.
-        let Ok(waiting) = waiting_partitions(cluster, &partitions, positions).await else { return };
+        let Ok(waiting) = waiting_partitions(cluster, partitions, positions).await else { return };
         if let Some(((topic, index), offset)) = self.update(waiting) {
             warn(&format!(
                 "an open transaction blocks partition {topic}-{index} at offset {offset} until it commits, aborts or \

@@ -4,14 +4,14 @@ use super::exported;
 use crate::operations::schemas::encoder::{PartEncoder, encode_record};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
-use crate::terminal::record_lines::{InputRecord, LineFormat, line_end, read_line, skip_mark};
+use crate::terminal::record_lines::{InputRecord, LineFormat, line_end, skip_mark, with_line};
 use clap::ValueEnum;
 use std::cell::Cell;
 use std::io::{self, BufRead, BufReader, Read};
 use tokio::sync::mpsc;
 
-/// Records are sent at this size, or when no more input is ready.
-pub const CHUNK_BYTES: usize = 256 << 10;
+/// Records are passed on at this size, or when no more input is ready.
+const CHUNK_BYTES: usize = 256 << 10;
 /// The limit for lines that shrink when they are decoded or compressed.
 pub const MAX_LINE_BYTES: usize = 256 << 20;
 
@@ -91,7 +91,8 @@ impl InputReader {
             }
             if bytes >= CHUNK_BYTES || !self.lines.has_next(input.buffer()) {
                 bytes = 0;
-                if !send(std::mem::take(&mut chunk)) {
+                let next = Vec::with_capacity(chunk.len());
+                if !send(std::mem::replace(&mut chunk, next)) {
                     return Ok(());
                 }
             }
@@ -116,18 +117,28 @@ impl InputReader {
         if self.format == Some(InputFormat::Lines) {
             return self.lines.read(input, self.max_line_bytes);
         }
-        while let Some(line) = read_line(input, self.lines.line_end, MAX_LINE_BYTES)? {
-            if *self.format.get_or_insert_with(|| detect(&line)) == InputFormat::Lines {
-                return self.lines.parse(&line).map(Some);
-            }
-            if !line.trim_ascii().is_empty() {
-                let mut record = exported::parse(&line).map_err(CommandError::Refused)?;
-                record.headers.extend_from_slice(&self.lines.headers);
+        while let Some(parsed) =
+            with_line(input, self.lines.line_end, MAX_LINE_BYTES, |line| self.parse(line))?
+        {
+            if let Some(record) = parsed? {
                 return Ok(Some(record));
             }
             *number += 1;
         }
         Ok(None)
+    }
+
+    /// `None` for a blank line of an export.
+    fn parse(&mut self, line: &[u8]) -> Result<Option<InputRecord>, CommandError> {
+        if *self.format.get_or_insert_with(|| detect(line)) == InputFormat::Lines {
+            return self.lines.parse(line).map(Some);
+        }
+        if line.trim_ascii().is_empty() {
+            return Ok(None);
+        }
+        let mut record = exported::parse(line).map_err(CommandError::Refused)?;
+        record.headers.extend_from_slice(&self.lines.headers);
+        Ok(Some(record))
     }
 }
 

@@ -1,8 +1,9 @@
-//! Distributes records over the partitions of a topic, and tracks which lines are written.
+//! Distributes records over the partitions of a topic.
 
 use super::import_warnings::ImportWarning;
-use super::input::{CHUNK_BYTES, InputFormat, InputReader, MAX_LINE_BYTES, NumberedRecords};
+use super::input::{InputFormat, InputReader, MAX_LINE_BYTES, NumberedRecords};
 use super::tombstones::TombstoneRoute;
+use super::written_lines::{LineMark, WrittenLines};
 use super::{BATCH_RECORDS, targets};
 use crate::operations::record_warning::{RecordWarning, ignored_delay, is_tombstone};
 use crate::operations::schemas::encoder::PartEncoder;
@@ -13,55 +14,26 @@ use crate::terminal::interruption::Interruption;
 use crate::terminal::output::warn;
 use crate::terminal::record_lines::{InputRecord, LineFormat};
 use crate::terminal::screen::Screen;
-use bytes::Bytes;
-use client::{ClientError, ClusterClient, NamedPartition, OffsetAt, partition_of};
-use common::retries::RetryBackoff;
+use client::{
+    BatchWriter, ClientError, ClusterClient, NamedPartition, NewRecord, WriteEvent, WriterOptions,
+    partition_of,
+};
 use common::seam::Clock;
-use common::types::{ErrorCode, counted};
+use common::types::ErrorCode;
 use std::collections::BTreeMap;
+use std::future::pending;
 use std::io::Read;
-use std::slice::from_ref;
 use std::time::Duration;
-use storage::batch::BatchBuilder;
+use storage::batch::{Prepared, ProducerFields};
 use storage::compress::{Codec, Compression};
-use tokio::time::{Instant, sleep};
-use transport::wire::queues::{QUEUE_FULL, SCHEDULE_FULL};
+use tokio::sync::mpsc::Receiver;
+use tokio::time::{Instant, timeout};
 
 /// Just below the default of `socket.request.max.bytes`, at which a broker closes the connection.
 const MAX_REQUEST_BYTES: usize = (100 << 20) - 1024;
 const REMINDER_INTERVAL: Duration = Duration::from_mins(1);
-
-/// A full queue or schedule has the error code of missing replicas, the only one after which all producers retry.
-fn is_full(error: &ClientError) -> bool {
-    matches!(error, ClientError::Refused { why, .. } if [QUEUE_FULL, SCHEDULE_FULL].iter().any(|full| why.starts_with(full)))
-}
-
-/// Outlasts restarts and elections. A batch that met a closed connection could not be repeated safely.
-async fn serving_leader(cluster: &mut ClusterClient, place: &NamedPartition) -> Result<i32, ClientError> {
-    let mut has_told = false;
-    loop {
-        let probe = async {
-            let mut leaders = vec![];
-            for topic in cluster.topics(from_ref(&place.0)).await? {
-                leaders = topic.leaders()?;
-            }
-            leaders.retain(|(partition, _)| partition == place);
-            cluster
-                .offsets(&leaders, OffsetAt::End)
-                .await
-                .map(|_| leaders.pop().map_or(-1, |(_, leader)| leader))
-        };
-        match probe.await {
-            Err(error) if error.is_outage() || error.is_transient() => {
-                if !std::mem::replace(&mut has_told, true) {
-                    warn(&format!("{error}; waiting for the queue's leader"));
-                }
-                sleep(Duration::from_secs(1)).await;
-            }
-            outcome => return outcome,
-        }
-    }
-}
+/// A broker may need the controller for a producer id, but records are accepted without one.
+const PRODUCER_ID_TIME: Duration = Duration::from_secs(3);
 
 pub(crate) struct LineProducer<'a> {
     cluster: &'a mut ClusterClient,
@@ -69,12 +41,16 @@ pub(crate) struct LineProducer<'a> {
     /// The partitions that can get records, with their leaders.
     leaders: Vec<(NamedPartition, i32)>,
     limits: TopicLimits,
+    identity: TopicIdentity,
+    writer: BatchWriter<LineMark>,
+    /// The first failure of a partition.
+    failure: Option<CommandError>,
     options: SendOptions,
     pub stop: Interruption,
     /// Chooses the partition for records without a key.
     turn: usize,
-    /// The time at which the user was last told of a wait.
-    told_of_wait: Option<Instant>,
+    /// The time at which the user was last told of each kind of wait.
+    told_of_wait: BTreeMap<&'static str, Instant>,
     /// Uncompressed bytes of imported records, by partition.
     imported: BTreeMap<usize, u64>,
     import_warning: ImportWarning,
@@ -119,51 +95,40 @@ impl SendOptions {
     }
 }
 
-#[derive(Default)]
-struct WrittenLines {
-    records: usize,
-    /// All lines up to this one are written.
-    last_line: u64,
-    /// The number of written records after a gap.
-    ahead: usize,
-    /// A batch has neither been acknowledged nor rejected.
-    is_in_doubt: bool,
-}
-
-impl WrittenLines {
-    fn advice(&self) -> String {
-        let mut text = format!("records written: {}", self.records);
-        if self.last_line > 0 {
-            text += &format!("; continue at line {0} (tail -n +{0})", self.last_line + 1);
-        }
-        if self.ahead > 0 {
-            text += &format!(
-                "; {} went to other partitions and would be duplicated",
-                counted(self.ahead, "later line")
-            );
-        }
-        if self.is_in_doubt {
-            text += "; the last batch was not acknowledged, but may have been written too";
-        }
-        text
-    }
-}
-
 impl<'a> LineProducer<'a> {
     pub async fn open(
         cluster: &'a mut ClusterClient,
         topic: &'a str,
         options: SendOptions,
     ) -> Result<LineProducer<'a>, CommandError> {
+        let found = cluster.create_by_use(&[topic.to_owned()]).await?;
+        let leaders = targets(&found[0], options.partition)?;
+        let limits = TopicLimits::of(cluster, topic).await?;
+        let mut writer = BatchWriter::new(WriterOptions {
+            codec: options.codec,
+            batch_records: options.batch_records as usize,
+            batch_bytes: limits.batch_budget(),
+            wait: options.wait,
+            outwaits_queue: options.outwaits_queue,
+            tag: None,
+        });
+        // A user who may not write learns that from the first batch.
+        let producer = timeout(PRODUCER_ID_TIME, cluster.new_producer()).await.ok().and_then(Result::ok);
+        for (place, leader) in &leaders {
+            writer.add_partition(place.clone(), *leader, producer.unwrap_or(ProducerFields::NONE));
+        }
         Ok(LineProducer {
-            leaders: targets(cluster, topic, options.partition).await?,
-            limits: TopicLimits::of(cluster, topic).await?,
+            leaders,
+            limits,
+            identity: TopicIdentity::of(&found),
+            writer,
+            failure: None,
             cluster,
             topic,
             options,
             stop: Interruption::default(),
             turn: uuid::Uuid::new_v4().as_fields().0 as usize,
-            told_of_wait: None,
+            told_of_wait: BTreeMap::new(),
             imported: BTreeMap::new(),
             import_warning: ImportWarning::None,
             written: WrittenLines::default(),
@@ -183,48 +148,135 @@ impl<'a> LineProducer<'a> {
             }
             _ => MAX_LINE_BYTES,
         };
-        let mut identity = TopicIdentity::of(self.cluster, &[self.topic.to_owned()]).await?;
         let encoders = std::mem::take(&mut self.options.encoders);
-        let mut chunks = InputReader { lines, format, max_line_bytes, encoders }.start(input)?;
-        let outcome = async {
-            while let Some(chunk) = self.stop.cancel(chunks.recv()).await.ok_or(CommandError::Interrupted)? {
-                self.send(&chunk?).await?;
+        let chunks = InputReader { lines, format, max_line_bytes, encoders }.start(input)?;
+        let mut stop = std::mem::take(&mut self.stop);
+        let read = stop.cancel(self.take_input(chunks)).await.unwrap_or(Err(CommandError::Interrupted));
+        // The lines that were read are written even after an error in a later one, or after a signal.
+        let written = match stop.cancel(self.drain()).await {
+            Some(written) => written,
+            None => {
+                if self.writer.is_delayed() {
+                    self.writer.close_all();
+                }
+                stop.finish(self.drain()).await.unwrap_or(Ok(())).and(Err(CommandError::Interrupted))
             }
-            self.stop.cancel(identity.verify(self.cluster)).await.ok_or(CommandError::Interrupted)??;
+        };
+        let outcome = async {
+            written.and(read)?;
+            stop.cancel(self.identity.verify(self.cluster)).await.ok_or(CommandError::Interrupted)??;
             // Ctrl-C also ends the writer of the pipe, and the end of the input can arrive before the signal.
-            self.stop.cancel(tokio::task::yield_now()).await.ok_or(CommandError::Interrupted)
+            stop.cancel(tokio::task::yield_now()).await.ok_or(CommandError::Interrupted)
         };
         let outcome = outcome.await;
-        if identity.is_recreated {
+        if self.identity.is_recreated {
             return outcome;
         }
-        outcome.map_err(|error| error.with_advice(self.written.advice()))
+        outcome.map_err(|error| error.with_advice(self.written.advice(self.writer.unwritten())))
+    }
+
+    pub async fn write_record(&mut self, record: InputRecord) -> Result<(), CommandError> {
+        self.push(&vec![(1, record)]).await?;
+        self.drain().await
+    }
+
+    /// Ends with the input, or when a partition has failed.
+    async fn take_input(
+        &mut self,
+        mut chunks: Receiver<Result<NumberedRecords, CommandError>>,
+    ) -> Result<(), CommandError> {
+        while self.failure.is_none() {
+            let has_room = self.writer.has_room();
+            let next = async { if has_room { chunks.recv().await } else { pending().await } };
+            match self.writer.advance(self.cluster, next).await {
+                Some(Some(chunk)) => self.push(&chunk?).await?,
+                Some(None) => break,
+                None => self.take_events(),
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until each record is written or given up.
+    async fn drain(&mut self) -> Result<(), CommandError> {
+        self.writer.seal_all()?;
+        self.take_events();
+        while !self.writer.is_idle() {
+            self.writer.advance(self.cluster, pending::<()>()).await;
+            self.take_events();
+        }
+        self.failure.take().map_or(Ok(()), Err)
+    }
+
+    fn take_events(&mut self) {
+        for event in self.writer.take_events() {
+            match event {
+                WriteEvent::Written { partition, first_offset, marks } => {
+                    let ((_, index), _) = self.leaders[partition];
+                    let last = first_offset + marks.len() as i64 - 1;
+                    self.offsets.entry(index).or_insert((first_offset, last)).1 = last;
+                    self.written.note_written(&marks);
+                }
+                WriteEvent::Delayed { error, is_unlimited } => self.tell_of_wait(&error, is_unlimited),
+                WriteEvent::Failed { error, first, .. } => {
+                    self.writer.close_all();
+                    self.failure.get_or_insert(match error.code() {
+                        Some(ErrorCode::MessageTooLarge) => {
+                            CommandError::Refused(format!("line {}: too long: {error}", first.line))
+                        }
+                        _ => error.into(),
+                    });
+                }
+            }
+        }
+    }
+
+    fn tell_of_wait(&mut self, error: &ClientError, is_unlimited: bool) {
+        let action = match error.code() {
+            Some(ErrorCode::NotEnoughReplicas) if is_unlimited => "waiting for room (--wait sets a limit)",
+            _ if is_unlimited => "waiting for the queue's leader",
+            // Leaders move in any healthy cluster.
+            Some(ErrorCode::NotLeaderOrFollower | ErrorCode::UnknownTopicOrPartition) => return,
+            _ => "retrying",
+        };
+        if self.told_of_wait.get(action).is_none_or(|told| told.elapsed() >= REMINDER_INTERVAL) {
+            self.told_of_wait.insert(action, Instant::now());
+            warn(&format!("{error}; {action}"));
+        }
     }
 
     /// Records without a key of one call go to the same partition.
-    pub async fn send(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
+    async fn push(&mut self, records: &NumberedRecords) -> Result<(), CommandError> {
         self.turn += 1;
         self.check_import(records)?;
         let is_due =
             |warning: &mut RecordWarning| records.iter().any(|(_, record)| (warning.applies)(record));
         self.options.warnings.extract_if(.., is_due).for_each(|warning| warn(&warning.text));
-        let mut batches = self.plan(records).await?.into_iter().peekable();
-        let mut outcome = Ok(());
-        while let Some((at, members)) = batches.peek() {
-            let members: Vec<_> = members.iter().map(|index| &records[*index]).collect();
-            outcome = self.append(*at, &members).await;
-            if outcome.is_err() {
-                break;
+        let (now, budget) = (Clock::wall().unix_ms(), self.limits.batch_budget());
+        let mut headers = vec![];
+        for (line, record) in records {
+            let own = self.partition_for(record);
+            // A tombstone with a partition of its own comes from an export.
+            let further = if is_tombstone(record) && record.partition != Some(own) {
+                self.tombstone_route().await?.further_partitions(record, own, self.leaders.len())
+            } else {
+                vec![]
+            };
+            headers.clear();
+            headers.extend(record.headers());
+            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            let new = NewRecord { timestamp: record.timestamp.unwrap_or(now), key, value, headers: &headers };
+            let large =
+                (record.max_encoded_size() > budget).then(|| self.own_batch(*line, new)).transpose()?;
+            let mark = self.written.next_mark(*line);
+            for at in further.into_iter().chain([own]) {
+                match &large {
+                    Some(batch) => self.writer.push_batch(at, batch.clone(), vec![mark])?,
+                    None => self.writer.push(at, new, mark)?,
+                }
             }
-            batches.next();
         }
-        let mut is_written = vec![true; records.len()];
-        batches.flat_map(|(_, members)| members).for_each(|index| is_written[index] = false);
-        let gap = is_written.iter().take_while(|is_written| **is_written).count();
-        self.written.ahead = is_written[gap..].iter().filter(|is_written| **is_written).count();
-        self.written.records += gap + self.written.ahead;
-        self.written.last_line = records[..gap].last().map_or(self.written.last_line, |(line, _)| *line);
-        outcome
+        Ok(())
     }
 
     pub(crate) fn warn_of_ignored_delays(&mut self) {
@@ -276,36 +328,6 @@ impl<'a> LineProducer<'a> {
         }
     }
 
-    /// The partition and the record indexes of each batch, ordered by first record.
-    async fn plan(&mut self, records: &NumberedRecords) -> Result<Vec<(usize, Vec<usize>)>, ClientError> {
-        let (partitions, max_bytes) = (self.leaders.len(), self.limits.batch_budget(CHUNK_BYTES));
-        let mut batches: Vec<(usize, Vec<usize>)> = vec![];
-        // The index and size of the last batch of each partition.
-        let mut open: BTreeMap<usize, (usize, usize)> = BTreeMap::new();
-        for (index, (_, record)) in records.iter().enumerate() {
-            let (own, size) = (self.partition_for(record), record.max_encoded_size());
-            // A tombstone with a partition of its own comes from an export.
-            let further = if is_tombstone(record) && record.partition != Some(own) {
-                self.tombstone_route().await?.further_partitions(record, own, partitions)
-            } else {
-                vec![]
-            };
-            for at in further.into_iter().chain([own]) {
-                if let Some((last, bytes)) = open.get_mut(&at)
-                    && *bytes + size <= max_bytes
-                    && batches[*last].1.len() < self.options.batch_records as usize
-                {
-                    *bytes += size;
-                    batches[*last].1.push(index);
-                } else {
-                    open.insert(at, (batches.len(), size));
-                    batches.push((at, vec![index]));
-                }
-            }
-        }
-        Ok(batches)
-    }
-
     async fn tombstone_route(&mut self) -> Result<TombstoneRoute, ClientError> {
         if let Some(known) = self.options.tombstone_route {
             return Ok(known);
@@ -317,85 +339,19 @@ impl<'a> LineProducer<'a> {
         Ok(*self.options.tombstone_route.insert(route))
     }
 
-    fn encode(&self, records: &[&(u64, InputRecord)]) -> Result<Bytes, CommandError> {
-        let now = Clock::wall().unix_ms();
-        let fill = |mut batch: BatchBuilder| {
-            for (_, record) in records {
-                let headers: Vec<_> = record.headers().collect();
-                batch.push(
-                    record.timestamp.unwrap_or(now),
-                    record.key.as_deref(),
-                    record.value.as_deref(),
-                    &headers,
-                );
-            }
-            batch
-        };
+    /// The batch of a record that is too large to share one.
+    fn own_batch(&self, line: u64, record: NewRecord<'_>) -> Result<Prepared, CommandError> {
         let batch = if self.imported.is_empty() {
-            fill(BatchBuilder::new(Compression::from(self.options.codec))).finish()
+            record.alone(Compression::from(self.options.codec))
         } else {
-            self.limits.fitting_batch(self.options.codec, &fill)
-        };
-        let batch = batch.map_err(ClientError::unwritable)?.to_bytes();
-        if batch.len() > self.limits.max_batch_bytes().unwrap_or(0).max(MAX_REQUEST_BYTES) {
-            let (line, size) = (records[0].0, batch.len());
+            self.limits.fitting_batch(self.options.codec, record)
+        }?;
+        if batch.size() > self.limits.max_batch_bytes().unwrap_or(0).max(MAX_REQUEST_BYTES) {
+            let size = batch.size();
             return Err(CommandError::Refused(format!(
                 "line {line}: too long: {size} bytes exceed max.message.bytes"
             )));
         }
         Ok(batch)
-    }
-
-    async fn append(&mut self, at: usize, records: &[&(u64, InputRecord)]) -> Result<(), CommandError> {
-        let batch = self.encode(records)?;
-        let (place, mut leader) = self.leaders[at].clone();
-        let begun = Instant::now();
-        let backoff = RetryBackoff::between(Duration::from_millis(200), Duration::from_millis(500));
-        while !self.stop.is_received() {
-            let outcome = self.stop.finish(self.cluster.produce(&place, leader, batch.clone())).await;
-            let Some(outcome) = outcome else {
-                self.written.is_in_doubt = true;
-                break;
-            };
-            let error = match outcome {
-                Ok(first) => {
-                    self.offsets.entry(place.1).or_insert((first, first)).1 =
-                        first + records.len() as i64 - 1;
-                    return Ok(());
-                }
-                Err(error) => error,
-            };
-            let has_no_limit = self.options.outwaits_queue && is_full(&error);
-            match error.code() {
-                // The broker has appended nothing, so a retry cannot duplicate records.
-                Some(ErrorCode::NotEnoughReplicas) if has_no_limit || begun.elapsed() < self.options.wait => {
-                    if self.told_of_wait.is_none_or(|told| told.elapsed() >= REMINDER_INTERVAL) {
-                        self.told_of_wait = Some(Instant::now());
-                        let action =
-                            if has_no_limit { "waiting for room (--wait sets a limit)" } else { "retrying" };
-                        warn(&format!("{error}; {action}"));
-                    }
-                    self.stop.cancel(backoff.wait()).await;
-                    if has_no_limit {
-                        leader = self
-                            .stop
-                            .cancel(serving_leader(self.cluster, &place))
-                            .await
-                            .unwrap_or(Ok(leader))?;
-                    }
-                }
-                Some(ErrorCode::MessageTooLarge) => {
-                    return Err(CommandError::Refused(format!("line {}: too long: {error}", records[0].0)));
-                }
-                code => {
-                    self.written.is_in_doubt = matches!(
-                        code,
-                        None | Some(ErrorCode::RequestTimedOut | ErrorCode::NotEnoughReplicasAfterAppend)
-                    );
-                    return Err(error.into());
-                }
-            }
-        }
-        Err(CommandError::Interrupted)
     }
 }

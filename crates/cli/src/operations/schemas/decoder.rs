@@ -92,7 +92,7 @@ impl RecordDecoder {
 
     /// `None` unless the record is one of a group coordinator.
     pub(crate) fn group_records_of(&self, record: &ConsumedRecord) -> Option<GroupRecordDecoder> {
-        self.group_records.filter(|_| record.topic == "__consumer_offsets")
+        self.group_records.filter(|_| &*record.topic == "__consumer_offsets")
     }
 
     /// A missing or invalid schema concerns just its own records. Any other error can be corrected, so a group must not

@@ -7,6 +7,7 @@ use clap::Args;
 use client::{ClientError, ClusterClient};
 use common::retries::RetryBackoff;
 use config::{ClientConfig, SchemaRegistrySettings};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use schema::registry::*;
 use schema::{ParsedSchema, SchemaImports, SubjectVersion};
 use serde::de::DeserializeOwned;
@@ -20,6 +21,8 @@ use tokio::time::Instant;
 use transport::http::{HttpClient, HttpError, HttpLimits, HttpLogin};
 
 const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(30), max_response_bytes: 64 << 20 };
+/// Over HTTP, each has a connection.
+const PARALLEL_REQUESTS: usize = 8;
 const FAILOVER_TIME: Duration = Duration::from_secs(10);
 const HEADERS: [(&str, &str); 3] = [
     ("accept", "application/vnd.schemaregistry.v1+json, application/json, */*;q=0.1"),
@@ -159,12 +162,33 @@ impl<'a> RegistryClient<'a> {
             RegistryClient::Http(client) => over_http(client, request).await?,
             RegistryClient::Cluster(cluster) => Box::pin(over_kafka(cluster, &request)).await?,
         };
-        if response.is_success() {
-            return serde_json::from_str(&response.body).map_err(unexpected);
+        content(response)
+    }
+
+    /// Has many requests in flight. A failure that is no answer about its target fails them all.
+    pub async fn get_each<T: DeserializeOwned>(
+        &mut self,
+        targets: Vec<String>,
+    ) -> Result<Vec<Result<T, CommandError>>, CommandError> {
+        let requests = Vec::from_iter(
+            targets.into_iter().map(|target| RegistryRequest::new("GET", target, String::new())),
+        );
+        let mut responses = vec![];
+        match self {
+            RegistryClient::Http(client) => {
+                let calls = stream::iter(requests).map(|request| over_http(client, request));
+                responses = calls.buffered(PARALLEL_REQUESTS).try_collect().await?;
+            }
+            RegistryClient::Cluster(cluster) => {
+                for (request, first) in requests.iter().zip(cluster.ask_registry(&requests).await) {
+                    responses.push(match first {
+                        Ok(response) if response.status < 500 => response,
+                        _ => Box::pin(over_kafka(cluster, request)).await?,
+                    });
+                }
+            }
         }
-        let message = format!("the schema registry responded with status {}", response.status);
-        let plain = RegistryError { error_code: response.status.into(), message };
-        Err(serde_json::from_str(&response.body).unwrap_or(plain).into())
+        Ok(responses.into_iter().map(|it| serde_json::from_value(content(it)?).map_err(unexpected)).collect())
     }
 
     pub async fn find(&mut self, name: &SchemaName) -> Result<SubjectVersion, CommandError> {
@@ -181,13 +205,49 @@ impl<'a> RegistryClient<'a> {
 
     /// Also those that are soft-deleted, which are marked.
     pub async fn versions(&mut self, subject: &str) -> Result<Vec<SubjectVersion>, CommandError> {
-        let live: Vec<i32> = if_found(self.get(versions_of(subject)).await)?.unwrap_or_default();
-        let mut versions = vec![];
-        for number in self.get::<Vec<i32>>(format!("{}?deleted=true", versions_of(subject))).await? {
-            let found = self.find(&SchemaName::Version(subject.into(), Some(number))).await?;
-            versions.push(SubjectVersion { deleted: Some(!live.contains(&number)), ..found });
+        Ok(self.versions_of_each(&[subject]).await?.remove(0))
+    }
+
+    pub async fn versions_of_each(
+        &mut self,
+        subjects: &[&str],
+    ) -> Result<Vec<Vec<SubjectVersion>>, CommandError> {
+        let lists =
+            subjects.iter().flat_map(|it| [versions_of(it), format!("{}?deleted=true", versions_of(it))]);
+        let mut lists = self.get_each::<Vec<i32>>(lists.collect()).await?.into_iter();
+        let (mut targets, mut states) = (vec![], vec![]);
+        for (index, subject) in subjects.iter().enumerate() {
+            let live = if_found(lists.next().transpose())?.flatten().unwrap_or_default();
+            for number in lists.next().transpose()?.unwrap_or_default() {
+                targets.push(format!("{}/{number}?deleted=true", versions_of(subject)));
+                states.push((index, !live.contains(&number)));
+            }
+        }
+        let mut versions = vec![vec![]; subjects.len()];
+        for ((index, is_deleted), found) in states.into_iter().zip(self.get_each(targets).await?) {
+            versions[index].push(SubjectVersion { deleted: Some(is_deleted), ..found? });
         }
         Ok(versions)
+    }
+
+    /// The versions of all subjects, in one request. `None` if they are too many, and over HTTP, where registries
+    /// differ in what this list has.
+    pub async fn all_versions(
+        &mut self,
+    ) -> Result<Option<BTreeMap<String, Vec<SubjectVersion>>>, CommandError> {
+        if let RegistryClient::Http(_) = self {
+            return Ok(None);
+        }
+        let listed: Vec<SubjectVersion> = match self.get("/schemas?deleted=true".into()).await {
+            Err(CommandError::Registry(error)) if error.status() == 400 => return Ok(None),
+            listed => listed?,
+        };
+        let mut by_subject = BTreeMap::<_, Vec<_>>::new();
+        for version in listed {
+            let own = by_subject.entry(version.subject.clone().unwrap_or_default()).or_default();
+            own.push(SubjectVersion { deleted: version.deleted.or(Some(false)), ..version });
+        }
+        Ok(Some(by_subject))
     }
 
     /// The subject for which this one stands. `None` also if the user may not read its configuration.
@@ -232,8 +292,16 @@ async fn over_kafka(
 ) -> Result<RegistryResponse, CommandError> {
     let deadline = Instant::now() + if request.method == "DELETE" { Duration::ZERO } else { FAILOVER_TIME };
     let backoff = RetryBackoff::between(Duration::from_millis(200), Duration::from_millis(500));
+    // A change may follow a prompt, during which brokers can stop.
+    let mut knows_brokers = request.method == "GET";
     loop {
-        match cluster.ask_registry(request).await {
+        let asked = async {
+            if !std::mem::take(&mut knows_brokers) {
+                cluster.topics(&[]).await?;
+            }
+            cluster.ask_registry(std::slice::from_ref(request)).await.remove(0)
+        };
+        match asked.await {
             Err(ClientError::Unsupported { .. }) => {
                 return Err(CommandError::Usage(
                     "this cluster has no built-in schema registry: add --registry URL".into(),
@@ -245,6 +313,15 @@ async fn over_kafka(
         }
         backoff.wait().await;
     }
+}
+
+fn content(response: RegistryResponse) -> Result<Value, CommandError> {
+    if response.is_success() {
+        return serde_json::from_str(&response.body).map_err(unexpected);
+    }
+    let message = format!("the schema registry responded with status {}", response.status);
+    let plain = RegistryError { error_code: response.status.into(), message };
+    Err(serde_json::from_str(&response.body).unwrap_or(plain).into())
 }
 
 fn unexpected(error: serde_json::Error) -> CommandError {

@@ -3,6 +3,7 @@
 //! A strict parser would round numbers, limit the nesting depth, and reject the `NaN` that Python writes.
 
 use config::without_utf8_mark;
+use memchr::{memchr, memchr2};
 use serde_json::{Deserializer, Value};
 use std::borrow::Cow;
 
@@ -47,7 +48,7 @@ pub fn has_field(json: &[u8], path: &str, wanted: &str) -> Option<bool> {
 /// The content with its escape sequences decoded, if it looks like JSON and has any.
 pub fn decoded(content: &[u8]) -> Option<Cow<'_, [u8]>> {
     let json = payload(content).trim_ascii_start();
-    (matches!(json, [b'{' | b'[' | b'"', ..]) && json.contains(&b'\\')).then(|| unescape(json))
+    (matches!(json, [b'{' | b'[' | b'"', ..]) && memchr(b'\\', json).is_some()).then(|| unescape(json))
 }
 
 /// Strips the magic byte and schema id of a schema registry, or a byte order mark.
@@ -63,7 +64,9 @@ struct Scanner<'a>(&'a [u8]);
 impl<'a> Scanner<'a> {
     fn skip(&mut self, byte: u8) -> bool {
         self.0 = self.0.trim_ascii_start();
-        self.0.strip_prefix(&[byte]).map(|rest| self.0 = rest).is_some()
+        let is_next = self.0.first() == Some(&byte);
+        self.0 = &self.0[usize::from(is_next)..];
+        is_next
     }
 
     fn require(&mut self, byte: u8) -> Option<()> {
@@ -72,8 +75,12 @@ impl<'a> Scanner<'a> {
 
     fn rest_of_string(&mut self) -> Option<&'a [u8]> {
         let mut end = 0;
-        while *self.0.get(end)? != b'"' {
-            end += if self.0[end] == b'\\' { 2 } else { 1 };
+        loop {
+            end += memchr2(b'"', b'\\', self.0.get(end..)?)?;
+            if self.0[end] == b'"' {
+                break;
+            }
+            end += 2;
         }
         let text = &self.0[..end];
         self.0 = &self.0[end + 1..];
@@ -82,9 +89,14 @@ impl<'a> Scanner<'a> {
 
     /// A number or a literal.
     fn word(&mut self) -> Option<&'a str> {
-        let len = self.0.iter().take_while(|byte| byte.is_ascii_alphanumeric() || b"+-.".contains(byte));
+        let len = self
+            .0
+            .iter()
+            .take_while(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.'));
         let word = str::from_utf8(self.0.split_off(..len.count())?).ok()?;
-        (matches!(word, "true" | "false" | "null") || word.parse::<f64>().is_ok()).then_some(word)
+        let is_integer = !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit());
+        (is_integer || matches!(word, "true" | "false" | "null") || word.parse::<f64>().is_ok())
+            .then_some(word)
     }
 
     /// Advances to the next value of a container, and returns its name or index.
@@ -100,7 +112,7 @@ impl<'a> Scanner<'a> {
         self.require(b'"')?;
         let name = self.rest_of_string()?;
         self.require(b':')?;
-        Some(unescape(name))
+        Some(if parent.path.is_some() { unescape(name) } else { name.into() })
     }
 }
 

@@ -21,6 +21,8 @@ pub(crate) struct TopicDependents {
     pending: BTreeMap<String, u64>,
     /// The schedules, by their target.
     senders: BTreeMap<String, BTreeSet<String>>,
+    /// The groups, by their dead-letter topic.
+    writers: BTreeMap<String, Vec<String>>,
     /// A node has not responded.
     is_incomplete: bool,
 }
@@ -36,6 +38,7 @@ impl TopicDependents {
             let reported = timeout(RESPONSE_TIME, found.add_node(cluster, node, topics)).await;
             found.is_incomplete |= reported.map_or(true, |it| it.is_err_and(|error| error.is_outage()));
         }
+        found.writers = cluster.dead_letter_writers().await;
         let schedules = Vec::from_iter(found.pending.keys().cloned());
         for (name, configs) in
             cluster.optional().each_config(ConfigOwner::Topic, &schedules).await.unwrap_or_default()
@@ -79,8 +82,8 @@ impl TopicDependents {
         warnings.extend(
             self.senders.get(topic).map(|it| format!("schedules that deliver to {topic}: {}", list(it))),
         );
-        for group in cluster.dead_letter_writers(topic).await {
-            warnings.push(match awaiting_redrive(cluster, &group).await {
+        for group in self.writers.get(topic).into_iter().flatten() {
+            warnings.push(match awaiting_redrive(cluster, group).await {
                 _ if is_empty => format!("{topic} is the dead-letter topic of group {group}"),
                 0 => format!("{topic} is the dead-letter topic of group {group}, and may be the only copy of its jobs"),
                 count => format!(

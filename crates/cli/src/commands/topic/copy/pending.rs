@@ -3,6 +3,7 @@
 //! A consumer would miss the records that the leader has moved within the log, and get those that are delivered.
 
 use super::{CopyArgs, TopicWriter};
+use crate::operations::consume::RecordSink;
 use crate::operations::position::Position;
 use crate::operations::schedules::{PendingRecords, ScheduleRole, may_have_records, schedule_role};
 use crate::operations::topic_identity::TopicIdentity;
@@ -10,7 +11,7 @@ use crate::operations::topic_settings::DescribedSettings;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::warn;
 use bytes::Bytes;
-use client::{ClusterClient, ConsumedRecord, NamedPartition, OffsetAt};
+use client::{ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition, OffsetAt};
 use common::types::{ErrorCode, counted};
 use config::{SCHEDULE_TARGET, TopicSetting};
 use schedule::{DueRecord, PendingRecord, SetAsideRecord};
@@ -62,13 +63,13 @@ impl CopyArgs {
     pub(super) async fn copy_pending(
         &self,
         cluster: &mut ClusterClient,
-        partitions: &[(NamedPartition, i32)],
+        (source, partitions): (&[ClusterTopic], &[(NamedPartition, i32)]),
         role: &ScheduleRole,
         writer: &mut TopicWriter,
     ) -> Result<(), CommandError> {
         let mut next_offsets = self.prepare_destination(writer).await?;
         self.check_roles(role, writer).await?;
-        let mut identity = TopicIdentity::of(cluster, std::slice::from_ref(&self.topic)).await?;
+        let mut identity = TopicIdentity::of(source);
         let mut found = vec![];
         for partition @ (place, _) in partitions {
             let pending = PendingRecords::find(cluster, partition).await?;
@@ -102,7 +103,8 @@ impl CopyArgs {
                     chosen.extend(self.copy_of(cluster, place, record, writer, &mut next_offsets).await?);
                 }
                 let chosen: Vec<_> = chosen.iter().map(|(index, record)| (*index, record)).collect();
-                writer.write_to(&chosen).await.map_err(Self::with_remedy)?;
+                writer.push_to(&chosen)?;
+                writer.flush().await.map_err(Self::with_remedy)?;
             }
         }
         identity.verify(cluster).await
@@ -111,8 +113,7 @@ impl CopyArgs {
     /// Refuses a destination with records. Returns the end offset of each partition.
     async fn prepare_destination(&self, writer: &mut TopicWriter) -> Result<Vec<i64>, CommandError> {
         let to = &self.to;
-        let partitions: Vec<_> =
-            writer.partitions.iter().map(|each| (each.place.clone(), each.leader)).collect();
+        let partitions = writer.partitions.clone();
         let only = self.search.partition.filter(|_| writer.keeps_partitions);
         for partition @ ((_, index), _) in &partitions {
             if only.is_none_or(|only| only == *index)
@@ -184,9 +185,7 @@ impl CopyArgs {
             warn(&format!("{topic} is a schedule: only its pending records are copied"));
             return Ok(());
         }
-        let first: Vec<_> =
-            writer.partitions.iter().take(1).map(|first| (first.place.clone(), first.leader)).collect();
-        if schedule_role(&mut writer.cluster, &first).await? == *role {
+        if schedule_role(&mut writer.cluster, &writer.partitions[..1]).await? == *role {
             return Err(CommandError::Refused(format!(
                 "both {topic} and its copy {to} would deliver these records: first set \
                  drave.schedule.paused=true on {topic}"
@@ -204,7 +203,7 @@ fn consumed((topic, partition): &NamedPartition, at: DueRecord, record: PendingR
         .headers()
         .map(|(name, value)| (String::from_utf8_lossy(name).into_owned(), value.map(Bytes::copy_from_slice)));
     ConsumedRecord {
-        topic: topic.clone(),
+        topic: topic.as_str().into(),
         partition: *partition,
         offset: at.offset,
         timestamp: record.timestamp,

@@ -1,6 +1,6 @@
 //! Creates the target of a copy with the source's settings, and checks that an existing target keeps the records.
 
-use super::{TopicWriter, encoded_size, push};
+use super::writer::{TopicWriter, encoded_size, new_record};
 use crate::operations::consume::RecordSink;
 use crate::operations::topic_limits::{
     AFTER_MAX, BEFORE_MAX, RecordExtent, TIMESTAMP_TYPE, TopicLimits, set_command,
@@ -208,8 +208,8 @@ impl RecordSink for TargetCheck<'_> {
             self.extent.partition_bytes = self.extent.partition_bytes.max(*bytes);
             self.extent.add_time(record.timestamp);
             if limits.max_batch_bytes().is_some_and(|limit| HEADER_LEN + size > limit) {
-                let batch = limits.fitting_batch(*codec, &|batch| push(batch, &[record]));
-                let size = batch.map_err(ClientError::unwritable)?.to_bytes().len();
+                let headers = Vec::from_iter(record.raw_headers());
+                let size = limits.fitting_batch(*codec, new_record(record, &headers))?.size();
                 self.extent.largest_batch = self.extent.largest_batch.max(size);
             }
             self.conflicts_with_compaction |= record.key.is_none() && limits.is_compacted();

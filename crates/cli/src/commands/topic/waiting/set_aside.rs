@@ -8,11 +8,11 @@ use crate::terminal::output::{Table, bytes, stdout};
 use crate::terminal::screen::Screen;
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClientError, ClusterClient, NamedPartition};
+use client::{BatchWriter, ClientError, ClusterClient, NamedPartition, WriterOptions};
 use common::seam::Clock;
 use common::types::ErrorCode;
 use schedule::SetAsideRecord;
-use storage::batch::{BatchBuilder, HEADER_LEN, ProducerFields, next_sequence};
+use storage::batch::{BatchBuilder, HEADER_LEN};
 use storage::compress::Codec;
 use transport::wire::tagged;
 
@@ -48,7 +48,8 @@ pub(crate) struct SetAsideArgs {
 struct Writer {
     place: NamedPartition,
     leader: i32,
-    producer: Option<ProducerFields>,
+    /// `None` before the first batch, and after a refused one.
+    batches: Option<BatchWriter<()>>,
 }
 
 impl SetAsideArgs {
@@ -86,7 +87,7 @@ impl SetAsideArgs {
             self.check_unique(cluster, &pending).await?;
             let (place, leader) = partition.clone();
             let index = place.1;
-            let mut writer = Writer { place, leader, producer: None };
+            let mut writer = Writer { place, leader, batches: None };
             while let Some(records) = pending.next(cluster).await? {
                 for (at, record) in records {
                     let is_chosen =
@@ -202,16 +203,20 @@ impl SetAsideArgs {
 
 impl Writer {
     async fn append(&mut self, cluster: &mut ClusterClient, batch: BatchBuilder) -> Result<(), ClientError> {
-        let producer = match self.producer {
-            Some(producer) => producer,
-            None => *self.producer.insert(cluster.new_producer().await?),
+        let mut batches = match self.batches.take() {
+            Some(batches) => batches,
+            None => {
+                let mut batches = BatchWriter::new(WriterOptions {
+                    tag: Some(tagged::SET_ASIDE),
+                    ..WriterOptions::default()
+                });
+                batches.add_partition(self.place.clone(), self.leader, cluster.new_producer().await?);
+                batches
+            }
         };
-        let batch = batch.producer(producer).finish().map_err(ClientError::unwritable)?;
-        cluster
-            .append_tagged_once(&self.place, &mut self.leader, batch.to_bytes(), Some(tagged::SET_ASIDE))
-            .await?;
-        self.producer =
-            Some(ProducerFields { base_sequence: next_sequence(batch.header.last_sequence()), ..producer });
+        batches.push_batch(0, batch.finish().map_err(ClientError::unwritable)?, vec![()])?;
+        batches.write_all(cluster).await?;
+        self.batches = Some(batches);
         Ok(())
     }
 }

@@ -1,0 +1,119 @@
+//! One partition's queue against a leader that keeps a producer's sequence, and fails at random.
+
+use super::partition_queue::PartitionQueue;
+use super::*;
+use common::types::ErrorCode;
+use proptest::prelude::*;
+use storage::batch::BatchHeader;
+
+const PRODUCER: ProducerFields = ProducerFields { id: 7, epoch: 0, base_sequence: 0 };
+const RECORDS: i32 = 30;
+
+#[derive(Clone, Copy, Debug)]
+enum Fate {
+    Served,
+    Refused,
+    /// The leader stores the batch, but the response is an error.
+    Unconfirmed,
+}
+
+fn refusal(code: ErrorCode, why: &str) -> ClientError {
+    ClientError::Refused { subject: "partition t-0".into(), code, why: why.into() }
+}
+
+/// Each record has a batch of its own, and its number as its mark.
+fn queue_of(producer: ProducerFields, options: &WriterOptions) -> PartitionQueue<i32> {
+    let mut queue = PartitionQueue::new(("t".into(), 0), 1, producer);
+    let record = NewRecord { timestamp: 0, key: None, value: Some(b"a"), headers: &[] };
+    (0..RECORDS).for_each(|number| {
+        queue.push(record, number, &WriterOptions { batch_records: 1, ..*options }).unwrap()
+    });
+    queue
+}
+
+/// The sequences of the batches that can be sent now.
+fn send(queue: &mut PartitionQueue<i32>) -> Vec<i32> {
+    queue.leader = Some(1);
+    let now = queue.retry_at().unwrap_or_else(Instant::now);
+    let mut sent = vec![];
+    while queue.ready_for(now).is_some() {
+        sent.push(BatchHeader::parse(&queue.next_batch().unwrap()).unwrap().base_sequence);
+    }
+    sent
+}
+
+/// Like Kafka, the leader accepts any sequence of an unknown producer, and recognises its last five batches.
+fn append(log: &mut Vec<i32>, sequence: i32, fate: Fate) -> Result<i64, ClientError> {
+    if let Fate::Refused = fate {
+        return Err(refusal(ErrorCode::NotEnoughReplicas, ""));
+    }
+    if log.last().is_none_or(|last| sequence == last + 1) {
+        log.push(sequence);
+    } else if !log.iter().rev().take(5).any(|stored| *stored == sequence) {
+        return Err(refusal(ErrorCode::OutOfOrderSequenceNumber, ""));
+    }
+    match fate {
+        Fate::Served => Ok(sequence.into()),
+        _ => Err(refusal(ErrorCode::RequestTimedOut, "")),
+    }
+}
+
+proptest! {
+    #[test]
+    fn every_record_is_stored_once_in_order_and_its_state_is_always_known_or_in_doubt(
+        fates in prop::collection::vec(prop_oneof![3 => Just(Fate::Served), 1 => Just(Fate::Refused), 1 => Just(Fate::Unconfirmed)], 0..80),
+    ) {
+        let options = WriterOptions::default();
+        let (mut queue, mut fates) = (queue_of(PRODUCER, &options), fates.into_iter());
+        let (mut log, mut written, mut in_flight) = (vec![], vec![], VecDeque::new());
+        while queue.has_work() {
+            in_flight.extend(send(&mut queue));
+            let outcome = append(&mut log, in_flight.pop_front().unwrap(), fates.next().unwrap_or(Fate::Served));
+            if let Some(WriteEvent::Written { marks, .. }) = queue.answered(0, outcome, &options) {
+                written.extend(marks);
+            }
+            prop_assert!(log.starts_with(&written));
+            prop_assert!(queue.unwritten().all(|(mark, is_in_doubt)| is_in_doubt || !log.contains(&mark)));
+        }
+        prop_assert_eq!(&log, &Vec::from_iter(0..RECORDS));
+        prop_assert_eq!(written, log);
+    }
+}
+
+#[test]
+fn five_batches_are_in_flight_once_the_leader_knows_the_producer() {
+    let options = WriterOptions::default();
+    for (producer, expected) in [(PRODUCER, 5), (ProducerFields::NONE, 1)] {
+        let mut queue = queue_of(producer, &options);
+        assert_eq!(send(&mut queue).len(), 1);
+        queue.answered(0, Ok(0), &options);
+        assert_eq!(send(&mut queue).len(), expected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_batch_is_given_up_after_the_time_that_its_error_allows() {
+    let options =
+        WriterOptions { wait: Duration::from_secs(10), outwaits_queue: true, ..WriterOptions::default() };
+    let closed = ClientError::NotListening { address: "a:1".into() };
+    for (producer, error, expected) in [
+        (PRODUCER, refusal(ErrorCode::InvalidRecord, ""), Some(0)),
+        (PRODUCER, refusal(ErrorCode::NotEnoughReplicas, ""), Some(10)),
+        (PRODUCER, refusal(ErrorCode::UnknownTopicOrPartition, ""), Some(5)),
+        (PRODUCER, closed.clone(), Some(30)),
+        (PRODUCER, refusal(ErrorCode::NotEnoughReplicas, transport::wire::queues::QUEUE_FULL), None),
+        (ProducerFields::NONE, closed, Some(0)),
+    ] {
+        let (mut queue, mut failed_after) = (queue_of(producer, &options), None);
+        for second in 0..100 {
+            send(&mut queue);
+            if let Some(WriteEvent::Failed { first: 0, .. }) = queue.answered(0, Err(error.clone()), &options)
+            {
+                failed_after = Some(second);
+                break;
+            }
+            tokio::time::advance(Duration::from_secs(1)).await;
+        }
+        assert_eq!(failed_after, expected, "{error}");
+    }
+}
