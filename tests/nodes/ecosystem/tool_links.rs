@@ -1,6 +1,6 @@
 //! Links with the names of Kafka's tools behave like those tools.
 
-use crate::fixtures::share::{kafka_queue, produce};
+use crate::fixtures::share::{produce, queue};
 use crate::fixtures::user::User;
 use crate::groups::streams_groups::{STORY, begin};
 use crate::queues::share_commands::{start_member, work};
@@ -257,7 +257,7 @@ fn links_with_the_names_of_kafkas_tools_behave_like_them() {
 #[ignore = "slow, needs Kafka broker, Kafka tools"]
 fn links_with_the_names_of_kafkas_tools_know_share_groups() {
     let kafka = LocalKafka::start();
-    let user = kafka_queue(&kafka.address());
+    let user = queue(&kafka.address());
     produce(&user, "a\nb\nc\n");
     assert_eq!(work(&user, "--count 1"), "a\n");
     let parts = "--formatter-property print.offset=true --formatter-property print.partition=true";

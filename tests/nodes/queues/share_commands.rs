@@ -1,7 +1,7 @@
 //! The commands for share groups (KIP-932), against Apache Kafka.
 
 use crate::fixtures::admin::place;
-use crate::fixtures::share::{kafka_queue, produce};
+use crate::fixtures::share::{produce, queue};
 use crate::fixtures::user::User;
 use crate::support::broker::this_build;
 use crate::support::cluster::Cluster;
@@ -20,7 +20,7 @@ pub fn start_member(user: &User) -> Running {
 }
 
 pub fn finish_jobs(address: &str) {
-    let user = kafka_queue(address);
+    let user = queue(address);
     produce(&user, "a\nb\nc\n");
     assert_eq!(work(&user, "--count 1"), "a\n");
     let shown = user.drave("group show workers").ok();
