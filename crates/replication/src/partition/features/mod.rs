@@ -66,10 +66,11 @@ impl ReplicaFeatures {
         replica: ReplicaView<'_>,
         settings: &ReplicaSettings,
         records: &Bytes,
+        ahead: (u64, u64),
         now: Now,
     ) -> Result<Prepared, AppendRejected> {
         if let Some(queue) = &settings.queue {
-            self.queue(replica).admit(queue)?;
+            self.queue(replica).admit(queue, ahead)?;
         }
         let mut batch = if settings.validates_schemas == [false; 2] {
             validate(records, &settings.rules, now.wall).map_err(|invalid| replica.count_invalid(invalid))?

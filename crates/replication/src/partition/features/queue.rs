@@ -153,9 +153,11 @@ impl<'a> ReplicaQueue<'a> {
         self.state.room_wanted.notified().await;
     }
 
-    /// Refuses records while the queue is full. Clients repeat their requests after this error.
-    pub(super) fn admit(&self, queue: &QueueSettings) -> Result<(), AppendRejected> {
-        let usage = self.usage(queue);
+    /// Refuses records while the queue is full. Clients repeat their requests after this error. `ahead` has the records
+    /// and bytes that are admitted, but not written yet.
+    pub(super) fn admit(&self, queue: &QueueSettings, ahead: (u64, u64)) -> Result<(), AppendRejected> {
+        let (records, bytes) = self.usage(queue);
+        let usage = (records + ahead.0, bytes + ahead.1);
         if queue.is_half_reached_by(usage) {
             self.state.room_wanted.notify_one();
         }

@@ -147,7 +147,7 @@ impl Replica {
     }
 
     /// Validates and appends a producer's batches, if this broker leads. All are admitted first, so a group can exceed
-    /// the limit of a queue or a schedule, like one large batch. Consecutive admitted batches take one write, and fail
+    /// the limit of a schedule, like one large batch. Consecutive admitted batches take one write, and fail
     /// together if one of them overtakes a refused batch or lacks its verification. `unsent` notifies the readers.
     ///
     /// If any batch [needs schemas](AppendRejected::needs_schemas), all get that result, and none is appended.
@@ -244,7 +244,7 @@ impl Replica {
         let (acks, request) = (Acks::All, ProduceRequestId::default());
         let appended = self.fifo().append(batch, now.mono, |new, epoch| {
             self.check_space()?;
-            let mut batch = self.features.admit(self.view(), &self.settings.load(), new, now)?;
+            let mut batch = self.features.admit(self.view(), &self.settings.load(), new, (0, 0), now)?;
             // The next leader counts the five minutes from this time.
             batch.set_max_timestamp(TimestampType::LogAppendTime, now.wall.unix_ms());
             let (origin, required_epoch, bytes) = (AppendOrigin::Client, Some(epoch), batch.size());
@@ -270,8 +270,9 @@ impl Replica {
         now: Now,
     ) -> SmallVec<Admission, 1> {
         let mut admissions = SmallVec::with_capacity(append.batches.len());
+        let (mut records, mut bytes) = (0, 0);
         for batch in &append.batches {
-            match self.admit(batch, append, settings, now) {
+            match self.admit(batch, append, settings, (records, bytes), now) {
                 Admission::Decided(Err(rejected)) if rejected.needs_schemas() => {
                     return append
                         .batches
@@ -279,7 +280,12 @@ impl Replica {
                         .map(|_| Admission::Decided(Err(rejected.clone())))
                         .collect();
                 }
-                admission => admissions.push(admission),
+                admission => {
+                    if let Admission::Accepted(batch) = &admission {
+                        (records, bytes) = (records + batch.header.count as u64, bytes + batch.size() as u64);
+                    }
+                    admissions.push(admission);
+                }
             }
         }
         admissions
@@ -290,12 +296,13 @@ impl Replica {
         batch: &Bytes,
         append: &ProducerAppend,
         settings: &ReplicaSettings,
+        ahead: (u64, u64),
         now: Now,
     ) -> Admission {
         if let Err(rejected) = self.check_space() {
             return Admission::Decided(Err(rejected));
         }
-        let admitted = self.features.admit(self.view(), settings, batch, now);
+        let admitted = self.features.admit(self.view(), settings, batch, ahead, now);
         let has_recipients =
             |prepared| append.recipients.iter().try_for_each(|it| it.check(batch)).map(|()| prepared);
         match admitted.and_then(has_recipients) {
