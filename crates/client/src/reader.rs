@@ -38,8 +38,8 @@ pub struct PartitionRange {
 }
 
 #[derive(Debug, Default)]
-pub struct ReadRecords {
-    /// Those of one partition are adjacent.
+pub struct ConsumedSlice {
+    /// The records of one partition are adjacent.
     pub records: Vec<ConsumedRecord>,
     /// The next offsets of the partitions that have advanced, also past markers and gaps.
     pub positions: Vec<(NamedPartition, i64)>,
@@ -102,7 +102,7 @@ impl RecordReader {
     }
 
     /// The next records, or none after the waiting time.
-    pub async fn read(&mut self, cluster: &mut ClusterClient) -> Result<ReadRecords, ClientError> {
+    pub async fn read(&mut self, cluster: &mut ClusterClient) -> Result<ConsumedSlice, ClientError> {
         if self.is_finished() {
             sleep(self.wait).await;
         } else if self.unread.is_empty() {
@@ -183,8 +183,8 @@ impl RecordReader {
         response
     }
 
-    fn unpack(&mut self, max_batch_bytes: usize) -> Result<ReadRecords, ClientError> {
-        let (mut read, mut bytes) = (ReadRecords::default(), 0);
+    fn unpack(&mut self, max_batch_bytes: usize) -> Result<ConsumedSlice, ClientError> {
+        let (mut read, mut bytes) = (ConsumedSlice::default(), 0);
         while bytes < SLICE_BYTES
             && let Some(mut fetched) = self.unread.pop_front()
         {

@@ -1,4 +1,4 @@
-//! Fetches records, and unpacks them.
+//! Fetches and unpacks records, and gets ids for their producers.
 
 use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
@@ -9,12 +9,12 @@ use common::types::ErrorCode;
 use common::types::NamedPartition;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData};
-use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, TopicName};
+use kafka_protocol::messages::{BrokerId, FetchRequest, FetchResponse, InitProducerIdRequest, TopicName};
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use storage::batch::{BatchError, BatchHeader, RawBatch, TimestampType, batches, records};
+use storage::batch::{BatchError, BatchHeader, ProducerFields, RawBatch, TimestampType, batches, records};
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -236,6 +236,21 @@ impl ClusterClient {
                 return Ok(response);
             }
         }
+    }
+
+    /// A new producer id for idempotent batches.
+    pub async fn new_producer(&mut self) -> Result<ProducerFields, ClientError> {
+        let request = InitProducerIdRequest::default().with_transactional_id(None);
+        self.retry(async |client| {
+            let response = client.call(Destination::Any, i16::MAX, &request).await?;
+            ClientError::check("new producer id", response.error_code, None)?;
+            Ok(ProducerFields {
+                id: response.producer_id.0,
+                epoch: response.producer_epoch,
+                base_sequence: 0,
+            })
+        })
+        .await
     }
 
     /// Names a topic by its id if `ids` has it.

@@ -11,7 +11,7 @@ mod partition_queue;
 #[cfg(test)]
 mod tests;
 
-use super::cluster::{ClusterClient, Destination};
+use super::cluster::ClusterClient;
 use super::cluster_topics::{ClusterTopic, no_leader};
 use super::connection::ClientConnection;
 use super::error::ClientError;
@@ -19,7 +19,7 @@ use super::records::subject;
 use bytes::Bytes;
 use common::types::NamedPartition;
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use kafka_protocol::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse, TopicName};
+use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 use partition_queue::PartitionQueue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::pending;
@@ -120,23 +120,6 @@ struct Pipeline {
     connection: ClientConnection,
     /// The partitions of each request, the oldest request first.
     requests: VecDeque<Vec<usize>>,
-}
-
-impl ClusterClient {
-    /// A new producer id for idempotent batches.
-    pub async fn new_producer(&mut self) -> Result<ProducerFields, ClientError> {
-        let request = InitProducerIdRequest::default().with_transactional_id(None);
-        self.retry(async |client| {
-            let response = client.call(Destination::Any, i16::MAX, &request).await?;
-            ClientError::check("new producer id", response.error_code, None)?;
-            Ok(ProducerFields {
-                id: response.producer_id.0,
-                epoch: response.producer_epoch,
-                base_sequence: 0,
-            })
-        })
-        .await
-    }
 }
 
 impl<M: Copy> BatchWriter<M> {

@@ -120,7 +120,8 @@ mod tests {
     use super::*;
 
     /// Each minute is a letter. `+`: the group commits progress; `-`: it has members; `.`: it has none; `i`: it has
-    /// members, but no unread record; `x`: its last member has just left; `r`: it rebalances; `o`: it reads other topics.
+    /// members, but no unread record; `x`: its last member has just left; `r`: it rebalances;
+    /// `o`: it reads other topics.
     fn summary(minutes: &str, max_poll_minutes: u64) -> Option<String> {
         let (mut lag, mut committed) = (GroupLag::default(), 500);
         for (minute, letter) in (10..).zip(minutes.chars()) {

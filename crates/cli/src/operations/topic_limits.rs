@@ -116,8 +116,8 @@ impl TopicLimits {
         }
     }
 
-    /// Builds the batch of one existing record. Falls back to other codecs if it exceeds `max.message.bytes`, because the
-    /// original producer may have used a more effective one.
+    /// Builds the batch of one existing record. Falls back to other codecs if it exceeds `max.message.bytes`, because
+    /// the original producer may have used a more effective one.
     pub(crate) fn fitting_batch(&self, codec: Codec, record: NewRecord<'_>) -> Result<Prepared, ClientError> {
         let build = |codec| record.alone(Compression::from(codec));
         let fits = |batch: &Prepared| self.max_batch_bytes().is_none_or(|limit| batch.size() <= limit);

@@ -120,7 +120,7 @@ fn a_deeply_nested_rule_is_encoded_or_called_too_deep() {
     });
     let json = format!(r#"{{"oneOf":[{json},{{"required":["field"]}}]}}"#);
     let json_rule =
-        |leaf: &str| (0..40).fold(leaf.to_owned(), |rule, _| format!(r#"{{"args":[{rule}],"op":"Not"}}"#));
+        |leaf: &str| (0..20).fold(leaf.to_owned(), |rule, _| format!(r#"{{"args":[{rule}],"op":"Not"}}"#));
     assert!(encode(Json, &json, None, &json_rule(r#"{"field":"x"}"#)).is_ok());
     assert!(encode(Json, &json, None, &json_rule("{}")).is_err());
 

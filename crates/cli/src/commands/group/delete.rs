@@ -11,7 +11,7 @@ use client::{
 use common::types::counted;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is lost with a group.
+/// The progress that is lost with a group.
 struct GroupProgress {
     is_shared: bool,
     partitions: usize,
@@ -96,7 +96,7 @@ async fn progress_of(cluster: &mut ClusterClient, groups: &[String]) -> GroupOut
     progress
 }
 
-/// Those that the group has read, or that are assigned to a member.
+/// The partitions that the group has read, or that are assigned to a member.
 fn partitions(group: &ConsumerGroup) -> BTreeSet<&NamedPartition> {
     group.committed.keys().chain(group.members.iter().flat_map(|member| &member.partitions)).collect()
 }

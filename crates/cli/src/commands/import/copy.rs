@@ -92,7 +92,7 @@ pub(crate) struct DirectoryCopy<'a> {
     writer: BatchWriter<StoredRun>,
     /// By the index in the writer.
     pub partitions: Vec<PartitionCopy<'a>>,
-    /// Those that are not read to their end. The first ones take turns.
+    /// The partitions that are not read to their end. The first ones take turns.
     unread: VecDeque<usize>,
 }
 

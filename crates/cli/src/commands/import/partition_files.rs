@@ -326,8 +326,8 @@ impl OpenSegment {
     }
 }
 
-/// The records of batches from the offset `from` on, as one batch of a producer. A single batch stays compressed, unless
-/// some of its records were removed or the log has set their times. `None` if there are no records.
+/// The records of batches from the offset `from` on, as one batch of a producer. A single batch stays compressed,
+/// unless some of its records were removed or the log has set their times. `None` if there are no records.
 pub fn produced(batches: &[RawBatch], from: i64) -> Result<Option<Prepared>, String> {
     let Some(first @ RawBatch { header, .. }) = batches.first() else { return Ok(None) };
     let attributes = header.attributes;

@@ -9,8 +9,8 @@ use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::output::warn;
 use client::{
-    ClientError, ClusterClient, ConsumedRecord, GroupMembership, NamedPartition, OffsetAt, PartitionRange,
-    ReadRecords, RecordReader,
+    ClientError, ClusterClient, ConsumedRecord, ConsumedSlice, GroupMembership, NamedPartition, OffsetAt,
+    PartitionRange, RecordReader,
 };
 use common::types::counted;
 use std::borrow::Cow;
@@ -121,7 +121,7 @@ impl Consumption<'_> {
                 // A group must not commit these offsets for the new topic.
                 self.written.clear();
             }
-            let ReadRecords { records, positions } = read?;
+            let ConsumedSlice { records, positions } = read?;
             if !records.is_empty() {
                 self.pass_on(&records, sink, stop).await?;
                 self.last_read = Instant::now();
@@ -171,7 +171,7 @@ impl Consumption<'_> {
     }
 
     /// The next records, or none after a while.
-    async fn next(&mut self, sink: &mut impl RecordSink) -> Result<ReadRecords, CommandError> {
+    async fn next(&mut self, sink: &mut impl RecordSink) -> Result<ConsumedSlice, CommandError> {
         if let Some(member) = &mut self.member
             && !self.cluster.keep_alive(member).await?
         {
@@ -193,7 +193,7 @@ impl Consumption<'_> {
         sink.during(self.read()).await?
     }
 
-    async fn read(&mut self) -> Result<ReadRecords, CommandError> {
+    async fn read(&mut self) -> Result<ConsumedSlice, CommandError> {
         match self.reader.read(self.cluster).await {
             Ok(read) => {
                 if !self.reader.checks_ids() {
@@ -211,7 +211,7 @@ impl Consumption<'_> {
                 self.enter_range(&partitions).await?;
                 self.written.clone_from(&self.positions);
                 self.start_reader(partitions);
-                Ok(ReadRecords::default())
+                Ok(ConsumedSlice::default())
             }
             Err(error) => Err(error.into()),
         }

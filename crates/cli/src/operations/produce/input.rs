@@ -12,6 +12,8 @@ use tokio::sync::mpsc;
 
 /// Records are passed on at this size, or when no more input is ready.
 const CHUNK_BYTES: usize = 256 << 10;
+/// Encoders call themselves for each level of a value, and for each link of its schema.
+const ENCODER_STACK_BYTES: usize = 64 << 20;
 /// The limit for lines that shrink when they are decoded or compressed.
 pub const MAX_LINE_BYTES: usize = 256 << 20;
 
@@ -42,7 +44,8 @@ impl InputReader {
         input: Box<dyn Read + Send>,
     ) -> io::Result<mpsc::Receiver<Result<NumberedRecords, CommandError>>> {
         let (sender, receiver) = mpsc::channel(1);
-        std::thread::Builder::new().spawn(move || {
+        let stack = if self.encoders.is_empty() { 2 << 20 } else { ENCODER_STACK_BYTES };
+        std::thread::Builder::new().stack_size(stack).spawn(move || {
             if let Err(error) = self.read_all(input, &|chunk| sender.blocking_send(Ok(chunk)).is_ok()) {
                 let _ = sender.blocking_send(Err(error));
             }
