@@ -1,4 +1,4 @@
-//! The topics, settings and batches of a mirror's source. Each request is a single attempt, with a result for each item.
+//! The topics, settings and batches of a mirror's source. Each request is one attempt, with a result for each item.
 
 use super::cluster::{ClusterClient, Destination, METADATA};
 use super::{AclOperation, ClientError, ConfigOwner, DescribedConfig, OffsetAt};
