@@ -26,7 +26,7 @@ fn start() -> (Cluster, User) {
 fn a_copy_that_lacks_nothing_resumes_at_once() {
     let (mut cluster, user) = start();
     shell(&user, "seq 3 | drave produce orders");
-    while_stopped(&mut cluster, r#"mv "$1" "$1.old"; cp -a "$1.old" "$1""#);
+    while_stopped(&mut cluster, r#"cp -a "$1" "$1.old"; rm -r "$1"; cp -a "$1.old" "$1""#);
     cluster.node(1).await_log("the brokers have confirmed that it lacks nothing");
     user.await_success("topic set orders retention.ms=1h");
     assert!(!user.drave("status").out.contains(WARNING));

@@ -51,17 +51,14 @@ pub struct DeletionHold {
     pub later_from: Wall,
     /// The trusted time of a jump in the running node. Later timestamps are from after it, whichever clock made them.
     pub jumped_at: Wall,
+    /// The settings may be outdated, so not even a limit of size applies.
+    pub is_total: bool,
 }
 
 impl DeletionHold {
     /// Holds nothing back.
     pub const fn none(now: Wall) -> DeletionHold {
-        DeletionHold { now, trusted: now, later_from: now, jumped_at: now }
-    }
-
-    /// No time is trusted, so not even a limit of size applies.
-    pub fn is_total(self) -> bool {
-        self.later_from == NEVER && self.trusted.unix_ms() == 0
+        DeletionHold { now, trusted: now, later_from: now, jumped_at: now, is_total: false }
     }
 
     /// The time that is safe for any data.
@@ -118,6 +115,7 @@ impl ClockOffsets {
                 trusted: Wall::from_unix_ms(0),
                 later_from: NEVER,
                 jumped_at: NEVER,
+                is_total: true,
             };
         }
         let trusted = time_at(self.trusted.load(Relaxed), now);
@@ -130,7 +128,7 @@ impl ClockOffsets {
         let later_from = if self.trusted.load(Relaxed) == UNKNOWN { NEVER } else { later_from };
         let jumped_at =
             if self.at_start.load(Relaxed) == UNKNOWN { trusted.minus(self.doubted(now)) } else { NEVER };
-        DeletionHold { now: now.wall, trusted, later_from, jumped_at }
+        DeletionHold { now: now.wall, trusted, later_from, jumped_at, is_total: false }
     }
 
     /// The running time since the jump, up to [`CONFIRMATION_TIME`].

@@ -360,7 +360,7 @@ impl DirMaintenance {
     }
 
     fn apply_retention(&self, run: RetentionRun, replicas: &[Arc<Replica>], now: Now, hold: DeletionHold) {
-        if hold.is_total() {
+        if hold.is_total {
             return;
         }
         let mut tiered: Vec<_> =
