@@ -290,7 +290,7 @@ impl ClusterClient {
         &mut self,
         ids: &[i32],
     ) -> Vec<(i32, Result<ClientConnection, ClientError>)> {
-        self.open.retain(|_, connection| !connection.is_stale());
+        self.forget_unusable();
         self.is_bootstrap_taken |=
             ids.contains(&self.bootstrap_id) && self.open.contains_key(&self.bootstrap_id);
         let mut taken = vec![];
@@ -313,6 +313,17 @@ impl ClusterClient {
             Some(connection) => (id, Ok(connection)),
             None => (id, self.connect_to(id).await),
         }
+    }
+
+    fn forget_unusable(&mut self) {
+        self.open.retain(|id, connection| {
+            // Only a broker that the metadata names can be reached again.
+            let is_closed = *id != UNKNOWN && connection.is_closed();
+            if is_closed {
+                self.failed = Some(*id);
+            }
+            !is_closed && !connection.is_stale()
+        });
     }
 
     /// Takes a connection without requests in flight, or `None` for one that has failed.
@@ -348,7 +359,7 @@ impl ClusterClient {
     }
 
     pub(super) async fn broker_for(&mut self, to: Destination) -> Result<i32, ClientError> {
-        self.open.retain(|_, connection| !connection.is_stale());
+        self.forget_unusable();
         Ok(match (to, self.connector.host()) {
             (Destination::Broker(id), _) => id,
             // It passes changes on to the controller, and knows them before it responds.

@@ -105,6 +105,11 @@ impl ClientConnection {
         self.link.moved_at.elapsed() > MAX_IDLE || self.expires.is_some_and(|end| Instant::now() >= end)
     }
 
+    /// Whether the broker has closed this idle connection, as it does when it stops.
+    pub(crate) fn is_closed(&mut self) -> bool {
+        self.link.is_closed()
+    }
+
     /// The end of the broker's certificate. `None` without TLS.
     pub fn certificate_end(&self) -> Option<Wall> {
         self.link.certificate_end()

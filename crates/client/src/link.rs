@@ -10,7 +10,7 @@ use std::fmt::{self, Debug};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::Instant;
 use transport::dialer::{Dialed, Dialer};
@@ -123,6 +123,12 @@ impl Link {
             Way::Network(stream, _) => stream.peer_valid_until(),
             Way::Process(..) => None,
         }
+    }
+
+    /// For a link without requests in flight: whether the broker has closed it. Costs no system call while it is open.
+    pub fn is_closed(&mut self) -> bool {
+        matches!(self.way, Way::Network(..))
+            && self.poll_response(&mut Context::from_waker(Waker::noop())).is_ready()
     }
 
     pub fn queue(&mut self, frame: Bytes) {

@@ -4,7 +4,8 @@
 //!   leader 1 ──► response ─┬─► its next fetch, at once
 //!   leader 2 ──► (waits)   └─► unread partitions ──► records, about SLICE_BYTES for each call
 //! ```
-//! The next response is taken only when the last is unpacked, so a slow caller leaves it in the socket.
+//! The next response is taken only when the last is unpacked, so a slow caller leaves it in the socket. Leaders that
+//! need not wait for records take turns, so that the same records come in the same order.
 
 use super::cluster::ClusterClient;
 use super::connection::ClientConnection;
@@ -69,6 +70,8 @@ struct LeaderFetch {
     connection: ClientConnection,
     positions: BTreeMap<NamedPartition, i64>,
     repair: RetryBudget,
+    /// The leader responds at once: it has records before the ends, or this is its first fetch.
+    is_prompt: bool,
 }
 
 impl RecordReader {
@@ -127,14 +130,21 @@ impl RecordReader {
             let positions = self.unasked.remove(&leader).unwrap_or_default();
             self.send(
                 cluster,
-                LeaderFetch { leader, connection, positions, repair: RetryBudget::new(REPAIR_TIME) },
+                LeaderFetch {
+                    leader,
+                    connection,
+                    positions,
+                    repair: RetryBudget::new(REPAIR_TIME),
+                    is_prompt: true,
+                },
             )?;
         }
         Ok(())
     }
 
     fn send(&mut self, cluster: &ClusterClient, mut fetch: LeaderFetch) -> Result<(), ClientError> {
-        let request = cluster.fetch_request(&fetch.positions, &self.ids, self.wait, self.committed);
+        let wait = if fetch.is_prompt && self.ends.is_empty() { Duration::ZERO } else { self.wait };
+        let request = cluster.fetch_request(&fetch.positions, &self.ids, wait, self.committed);
         let version = if self.checks_ids() { FETCH_BY_ID } else { FETCH_BY_NAME };
         fetch.connection.send(version, &request.with_max_bytes(self.max_bytes))?;
         fetch.connection.start_sending();
@@ -142,9 +152,12 @@ impl RecordReader {
         Ok(())
     }
 
-    /// Waits for the first response, and asks its leader for more.
+    /// Waits for the next response, and asks its leader for more.
     async fn take_response(&mut self, cluster: &mut ClusterClient) -> Result<(), ClientError> {
-        let connections = self.fetches.iter_mut().map(|fetch| &mut fetch.connection).collect();
+        let candidates =
+            if self.fetches.front().is_some_and(|first| first.is_prompt) { 1 } else { usize::MAX };
+        let connections =
+            self.fetches.iter_mut().take(candidates).map(|fetch| &mut fetch.connection).collect();
         let (index, response) = ClientConnection::receive_any::<FetchRequest>(connections).await;
         let Some(mut fetch) = self.fetches.remove(index) else { return Ok(()) };
         let response = response.inspect_err(|_| cluster.give_back(fetch.leader, None))?;
@@ -152,7 +165,7 @@ impl RecordReader {
             fetch.repair.wait().await;
             return self.send(cluster, fetch);
         }
-        fetch.repair = RetryBudget::new(REPAIR_TIME);
+        (fetch.repair, fetch.is_prompt) = (RetryBudget::new(REPAIR_TIME), !self.ends.is_empty());
         ClientError::check(&format!("broker {}", fetch.leader), response.error_code, None)?;
         for fetched in cluster.fetched_partitions(self.with_names(response), &fetch.positions)? {
             let next = fetched.end();

@@ -1,4 +1,4 @@
-//! `produce`, `topic copy` and `import` lose, repeat and reorder nothing while leaders are killed.
+//! `produce`, `consume`, `topic copy` and `import` lose, repeat and reorder nothing while leaders stop.
 
 use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
@@ -43,4 +43,29 @@ fn transfers_outlast_the_death_of_a_leader() {
         cluster.until_whole();
         assert_eq!(content(&user, topic), expected, "{topic}");
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_consumer_reads_the_leaders_in_turn_and_outlasts_a_rolling_restart() {
+    let mut cluster = Cluster::start(3, &[]);
+    let user = User::of(&cluster.bootstrap());
+    user.drave("topic create orders -p 3").ok();
+    let produce = |text: &str| {
+        shell(&user, &format!("for p in 0 1 2; do echo {text} | drave produce orders -p $p; done"))
+    };
+    produce("first");
+    let order = || user.drave("consume orders --from start --exit -f %p").ok();
+    assert_eq!([order(), order(), order()], [order(), order(), order()]);
+
+    let mut command = user.command("drave", &["consume", "orders", "--from", "start"]);
+    let consumer = Running::start(&mut command, &user.home.path().join("consumer"));
+    for node in 1..=3 {
+        wait_until("the consumer has all records", || consumer.said().lines().count() == 3 * node as usize);
+        assert!(cluster.node(node).terminate().success());
+        cluster.node(node).restart();
+        cluster.until_whole();
+        produce("later");
+    }
+    wait_until("the consumer has the last records", || consumer.said().matches("later").count() == 9);
 }
