@@ -5,7 +5,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::{Running, wait_until};
 
-const LINES: &str = "seq 200000 | sed -E 's/.*(..)$/\\1:&/'";
+const LINES: &str = "seq -w 200000 | sed -E 's/.*(..)$/\\1:&/'";
 
 /// The values in their order, by partition.
 fn content(user: &User, topic: &str) -> String {
