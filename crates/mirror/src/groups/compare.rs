@@ -54,7 +54,7 @@ impl Deviation {
         let is_covered = |(first, last): &(Offset, Offset)| {
             theirs[..theirs.partition_point(|run| run.0 <= *first)].last().is_some_and(|run| run.1 >= *last)
         };
-        let is_copy = local.is_copy() && !local.has_own_outcomes;
+        let is_copy = local.is_superseded() || local.is_copy() && !local.has_own_outcomes;
         (theirs != own).then(|| match (own.iter().all(is_covered), is_copy) {
             (true, true) => Deviation::CopyBehind,
             (true, false) => Deviation::OwnBehind,
@@ -248,6 +248,7 @@ fn share_differences(
 mod tests {
     use super::*;
     use client::ShareHistoryCounts;
+    use common::types::{LeaderEpoch, ShareState, ShareStateBatch, StoredDeliveryState};
     use coordinator::mirrored::LastCopy;
 
     fn place() -> NamedPartition {
@@ -290,6 +291,23 @@ mod tests {
                 "{story}"
             );
         }
+    }
+
+    #[test]
+    fn jobs_that_were_finished_here_before_a_failback_are_only_lag() {
+        let state = StoredDeliveryState::Acknowledged;
+        let batches = vec![ShareStateBatch { first: 7, last: 7, state, delivery_count: 1 }];
+        let (leader_epoch, start_offset) = (LeaderEpoch(0), Some(5));
+        let stored =
+            ShareState { state_epoch: 1, leader_epoch, start_offset, delivery_complete_count: 1, batches };
+        let GroupPosition { offset, beyond, .. } = GroupPosition::of_share(&PortableProgress::of(&stored), 0);
+        let own = LocalPosition { offset, beyond, has_own_outcomes: true, ..LocalPosition::default() };
+        let deviation = |last_copy| {
+            let source = GroupPosition { offset, ..GroupPosition::default() };
+            Deviation::beyond(&source, &LocalPosition { last_copy: Some(last_copy), ..own.clone() })
+        };
+        assert_eq!(deviation(LastCopy::Superseded(None)), Some(Deviation::CopyAhead));
+        assert_eq!(deviation(LastCopy::Copied(5)), Some(Deviation::OwnAhead));
     }
 
     #[test]

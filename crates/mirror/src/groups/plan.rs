@@ -143,7 +143,7 @@ impl LocalPosition {
         !self.has_own_outcomes && if self.has_leases { !own.eq(theirs) } else { self.beyond != source.beyond }
     }
 
-    fn is_superseded(&self) -> bool {
+    pub fn is_superseded(&self) -> bool {
         matches!(self.last_copy, Some(LastCopy::Superseded(_)))
     }
 }
