@@ -174,6 +174,19 @@ impl ClusterClient {
         }
     }
 
+    /// Like [`ClusterClient::fork`], but shares the open connections. While the lane exists, both clients may send only
+    /// requests that can be repeated.
+    pub fn lane(&mut self) -> ClusterClient {
+        self.forget_unusable();
+        let mut lane = self.fork();
+        for (id, connection) in std::mem::take(&mut self.open) {
+            let [own, shared] = connection.split();
+            self.open.insert(id, own);
+            lane.open.insert(id, shared);
+        }
+        lane
+    }
+
     /// Opens the connection to a broker. An error is that of the address alone.
     pub async fn reach(&mut self, broker: &ClusterBroker) -> Result<(), ClientError> {
         self.open

@@ -100,6 +100,31 @@ impl ClientConnection {
         }
     }
 
+    /// Two connections that share the link of this idle one.
+    pub(super) fn split(self) -> [ClientConnection; 2] {
+        let ClientConnection {
+            address,
+            link,
+            client_id,
+            versions,
+            correlation_id,
+            is_bootstrap,
+            expires,
+            ..
+        } = self;
+        link.split().map(|link| ClientConnection {
+            address: address.clone(),
+            link,
+            client_id,
+            versions: versions.clone(),
+            correlation_id,
+            awaited: VecDeque::new(),
+            is_bootstrap,
+            expires,
+            next_timeout: None,
+        })
+    }
+
     /// Whether the broker may close this connection soon, so that a request could be lost.
     pub fn is_stale(&self) -> bool {
         self.link.moved_at.elapsed() > MAX_IDLE || self.expires.is_some_and(|end| Instant::now() >= end)
@@ -266,6 +291,7 @@ fn failed(address: &HostPort, error: &io::Error, cause: CloseCause) -> ClientErr
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => {
             ClientError::Closed { address, cause }
         }
+        io::ErrorKind::Interrupted => ClientError::Blocked { address },
         // From the TLS handshake or the login.
         io::ErrorKind::Other => ClientError::Login { address, why },
         io::ErrorKind::TimedOut => ClientError::Unreachable { address, why: "it is not responding".into() },

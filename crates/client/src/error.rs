@@ -32,6 +32,9 @@ pub enum ClientError {
     NeedsTls { address: String },
     #[error("{address} closed the connection; {cause}")]
     Closed { address: String, cause: CloseCause },
+    /// See [`ClusterClient::lane`](crate::ClusterClient::lane).
+    #[error("{address} has not responded to an earlier request")]
+    Blocked { address: String },
     /// TLS or SASL failed.
     #[error("cannot authenticate to {address}: {why}")]
     Login { address: String, why: String },
@@ -142,9 +145,10 @@ impl ClientError {
         )
     }
 
-    /// Whether the request had no effect because a leader or coordinator is moving: another attempt can succeed.
+    /// Whether another attempt can succeed and does no harm, as while a leader or coordinator is moving.
     pub fn is_transient(&self) -> bool {
-        self.code().is_some_and(|code| TRANSIENT.contains(&code))
+        matches!(self, ClientError::Blocked { .. })
+            || self.code().is_some_and(|code| TRANSIENT.contains(&code))
     }
 
     /// The message for a command that takes the client settings with another `option` than `--command-config`.

@@ -18,6 +18,7 @@ mod error;
 mod features;
 mod group_changes;
 mod groups;
+mod lane;
 pub mod letter_headers;
 mod link;
 mod membership;

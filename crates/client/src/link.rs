@@ -1,6 +1,7 @@
 //! The way of a client to a broker: over the network, or within the process if a broker runs the client.
 
 use crate::error::TlsRequired;
+use crate::lane::Lane;
 use bytes::buf::Limit;
 use bytes::{Buf, BufMut, Bytes};
 use common::types::Wall;
@@ -61,6 +62,7 @@ enum Way {
     Network(Stream, Incoming),
     /// Serves one request at a time. The mutex only makes the link `Sync`.
     Process(Arc<dyn HostBroker>, Mutex<Option<HostAnswer<'static, Bytes>>>),
+    Shared(Lane),
 }
 
 /// The part of a response that is being read.
@@ -117,27 +119,48 @@ impl Link {
         Link { way, unsent: VecDeque::new(), moved_at: Instant::now() }
     }
 
+    /// Two links that share this one.
+    pub fn split(self) -> [Link; 2] {
+        let moved_at = self.moved_at;
+        let lane = match self.way {
+            Way::Shared(lane) => lane,
+            Way::Network(..) | Way::Process(..) => Lane::new(self),
+        };
+        [lane.another(), lane].map(|lane| Link { moved_at, ..Link::new(Way::Shared(lane)) })
+    }
+
     /// The end of the broker's certificate. `None` without TLS.
     pub fn certificate_end(&self) -> Option<Wall> {
         match &self.way {
             Way::Network(stream, _) => stream.peer_valid_until(),
             Way::Process(..) => None,
+            Way::Shared(lane) => lane.with_link(|link| link.certificate_end()),
         }
     }
 
     /// For a link without requests in flight: whether the broker has closed it. Costs no system call while it is open.
     pub fn is_closed(&mut self) -> bool {
-        matches!(self.way, Way::Network(..))
-            && self.poll_response(&mut Context::from_waker(Waker::noop())).is_ready()
+        match &self.way {
+            Way::Network(..) => self.poll_response(&mut Context::from_waker(Waker::noop())).is_ready(),
+            Way::Process(..) => false,
+            Way::Shared(lane) => lane.is_closed(),
+        }
     }
 
     pub fn queue(&mut self, frame: Bytes) {
-        self.unsent.push_back(frame);
+        match &mut self.way {
+            Way::Shared(lane) => lane.queue(frame),
+            Way::Network(..) | Way::Process(..) => self.unsent.push_back(frame),
+        }
     }
 
     /// Writes the queued frames.
     pub fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Way::Network(stream, _) = &mut self.way else { return Poll::Ready(Ok(())) };
+        let stream = match &mut self.way {
+            Way::Network(stream, _) => stream,
+            Way::Process(..) => return Poll::Ready(Ok(())),
+            Way::Shared(lane) => return lane.with_link(|link| link.poll_send(cx)),
+        };
         while let Some(frame) = self.unsent.front_mut() {
             frame.advance(ready!(Pin::new(&mut *stream).poll_write(cx, frame))?);
             self.unsent.pop_front_if(|frame| frame.is_empty());
@@ -171,6 +194,11 @@ impl Link {
                 let response = ready!(answer.as_mut().poll(cx));
                 (*serving, self.moved_at) = (None, Instant::now());
                 Poll::Ready(response)
+            }
+            Way::Shared(lane) => {
+                let response = lane.poll_response(cx);
+                self.moved_at = self.moved_at.max(lane.with_link(|link| link.moved_at));
+                response
             }
         }
     }

@@ -56,16 +56,37 @@ pub async fn create(
     topics: Vec<CreatableTopic>,
     if_missing: bool,
 ) -> Result<usize, ClientError> {
-    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
-    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
     let mut outcomes = ItemOutcomes::default();
-    for topic in &response.topics {
-        if topic.error_code != ErrorCode::TopicAlreadyExists.code() || !if_missing {
-            let subject = format!("topic {}", topic.name.as_str());
-            outcomes.check(subject, topic.error_code, topic.error_message.as_deref());
+    for (topic, outcome) in create_each(cluster, topics).await? {
+        if !if_missing
+            || outcome.as_ref().err().and_then(ClientError::code) != Some(ErrorCode::TopicAlreadyExists)
+        {
+            outcomes.add(format!("topic {topic}"), outcome);
         }
     }
     outcomes.finish("created")
+}
+
+/// Returns each topic's name with its outcome.
+pub async fn create_each(
+    cluster: &mut ClusterClient,
+    topics: Vec<CreatableTopic>,
+) -> Result<Vec<(String, Result<(), ClientError>)>, ClientError> {
+    if topics.is_empty() {
+        return Ok(vec![]);
+    }
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
+    let results =
+        cluster.call(Destination::Controller, i16::MAX, &request).await?.topics.into_iter().map(|topic| {
+            let name = topic.name.to_string();
+            let outcome = ClientError::check(
+                &format!("topic {name}"),
+                topic.error_code,
+                topic.error_message.as_deref(),
+            );
+            (name, outcome)
+        });
+    Ok(results.collect())
 }
 
 /// Unless the deletion `is_final`, the topics can be restored for some time.

@@ -32,8 +32,8 @@ use transport::wire::text;
 /// The newest version with topic names instead of topic ids.
 const PRODUCE: i16 = 12;
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
-/// A leader recognises the repetition of only a producer's last five batches.
-const MAX_IN_FLIGHT: usize = 5;
+/// Batches for share groups are small, so it takes many to fill a distant link.
+const MAX_IN_FLIGHT: usize = 100;
 /// A request gets no further batch beyond this size.
 const REQUEST_BYTES: usize = 2 << 20;
 /// For all records that are not acknowledged. That fills a link of 20 ms at 400 MB/s.
@@ -87,22 +87,13 @@ impl NewRecord<'_> {
 /// `partition` is an index from [`BatchWriter::add_partition`].
 #[derive(Debug)]
 pub enum WriteEvent<M> {
-    Written {
-        partition: usize,
-        first_offset: i64,
-        marks: Vec<M>,
-    },
+    /// After a retry, `marks` can be those of several batches. `first_offset` then holds only if no other producer has
+    /// written between them, and is too high otherwise.
+    Written { partition: usize, first_offset: i64, marks: Vec<M> },
     /// A batch will be sent again. `is_unlimited`: it waits for room in a queue, however long that takes.
-    Delayed {
-        error: ClientError,
-        is_unlimited: bool,
-    },
+    Delayed { error: ClientError, is_unlimited: bool },
     /// The partition gets no more batches. `first` is the mark of its first unwritten record.
-    Failed {
-        partition: usize,
-        error: ClientError,
-        first: M,
-    },
+    Failed { partition: usize, error: ClientError, first: M },
 }
 
 #[derive(Debug)]
@@ -160,7 +151,7 @@ impl<M: Copy> BatchWriter<M> {
 
     /// Whether the partition could send more batches than it has.
     pub fn wants_batches(&self, partition: usize) -> bool {
-        self.partitions[partition].sealed_count() < 2 * MAX_IN_FLIGHT
+        self.partitions[partition].sealed_count() < MAX_IN_FLIGHT
     }
 
     /// Whether every batch is acknowledged or given up.

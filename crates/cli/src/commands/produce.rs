@@ -24,6 +24,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClusterClient, ConsumedRecord};
 use common::types::counted;
+use futures_util::future::join;
 use std::collections::BTreeMap;
 use std::io::{Cursor, IsTerminal, stdin};
 use std::time::Duration;
@@ -117,50 +118,69 @@ impl ProduceArgs {
             encoders: self.schemas.encoders(&self.topic, cluster, &self.cluster, screen).await?,
             ..defaults
         };
-        options.warnings = self.schemas.warnings(&self.topic, cluster, &self.cluster, screen).await;
-        if let Some(place) = &self.again {
-            return resend(cluster, place, &self.topic, options, self.tombstone, screen).await;
-        }
         let has_line_options = self.key.is_some() || self.separator.is_some() || self.null.is_some();
-        let headers =
-            self.headers.into_iter().map(|(name, value)| (name.into_bytes(), Some(value.into_bytes())));
-        let format = LineFormat {
-            key: self.key,
-            separator: self.separator,
-            headers: headers.collect(),
-            null: self.null,
-            ..LineFormat::default()
-        };
         let is_lines = has_line_options || matches!(screen, Screen::Page(_));
         let input = self.input.or(is_lines.then_some(InputFormat::Lines));
-        let mut typed = None;
-        if let Screen::Page(page) = screen {
-            let text = typed.insert(std::mem::take(&mut page.input));
-            let finds = |is_wanted: &dyn Fn(&InputRecord) -> bool| {
-                let reader = InputReader {
-                    lines: format.clone(),
-                    format: input,
-                    max_line_bytes: MAX_LINE_BYTES,
-                    encoders: vec![],
-                };
-                reader.finds(Box::new(Cursor::new(text.clone())), is_wanted)
+        if self.again.is_none() && matches!(screen, Screen::Terminal(_)) {
+            let mut registry = cluster.lane();
+            let warnings = self.schemas.warnings(&self.topic, &mut registry, &self.cluster, screen);
+            let (warnings, producer) =
+                join(warnings, LineProducer::open(cluster, &self.topic, options)).await;
+            let mut producer = producer?;
+            producer.warn_of(warnings);
+            producer.stop = Interruption::listen()?;
+            return producer.write_lines(self.line_format(), input, Box::new(stdin())).await;
+        }
+        options.warnings = self.schemas.warnings(&self.topic, cluster, &self.cluster, screen).await;
+        match &self.again {
+            Some(place) => resend(cluster, place, &self.topic, options, self.tombstone, screen).await,
+            None => self.write_typed(cluster, input, options, screen).await,
+        }
+    }
+
+    fn line_format(&self) -> LineFormat {
+        let headers = self
+            .headers
+            .iter()
+            .map(|(name, value)| (name.clone().into_bytes(), Some(value.clone().into_bytes())));
+        LineFormat {
+            key: self.key.clone(),
+            separator: self.separator.clone(),
+            headers: headers.collect(),
+            null: self.null.clone(),
+            ..LineFormat::default()
+        }
+    }
+
+    /// Writes the lines that the user of a page has typed.
+    async fn write_typed(
+        &self,
+        cluster: &mut ClusterClient,
+        input: Option<InputFormat>,
+        mut options: SendOptions,
+        screen: &mut Screen,
+    ) -> Result<(), CommandError> {
+        let Screen::Page(page) = screen else { return Ok(()) };
+        let text = std::mem::take(&mut page.input);
+        let finds = |is_wanted: &dyn Fn(&InputRecord) -> bool| {
+            let reader = InputReader {
+                lines: self.line_format(),
+                format: input,
+                max_line_bytes: MAX_LINE_BYTES,
+                encoders: vec![],
             };
-            page.lines.extend(page_warnings(cluster, &self.topic, &mut options, finds).await?);
-            screen.announce(&format!(
-                "Produce {} to topic {}?",
-                counted(text.lines().count(), "record"),
-                self.topic
-            ))?;
-        }
+            reader.finds(Box::new(Cursor::new(text.clone())), is_wanted)
+        };
+        page.lines.extend(page_warnings(cluster, &self.topic, &mut options, finds).await?);
+        screen.announce(&format!(
+            "Produce {} to topic {}?",
+            counted(text.lines().count(), "record"),
+            self.topic
+        ))?;
         let mut producer = LineProducer::open(cluster, &self.topic, options).await?;
-        if let Some(typed) = typed {
-            producer.write_lines(format, input, Box::new(Cursor::new(typed))).await?;
-            producer.report_offsets(screen);
-            return Ok(());
-        }
-        producer.warn_of_ignored_delays();
-        producer.stop = Interruption::listen()?;
-        producer.write_lines(format, input, Box::new(stdin())).await
+        producer.write_lines(self.line_format(), input, Box::new(Cursor::new(text))).await?;
+        producer.report_offsets(screen);
+        Ok(())
     }
 }
 

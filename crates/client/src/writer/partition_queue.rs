@@ -20,6 +20,8 @@ const NEW_TOPIC_TIME: Duration = Duration::from_secs(5);
 /// A leader still knows a producer for this time after an append. It accepts any sequence of one that it does not
 /// know (KIP-360), so a second batch could overtake a refused first one.
 const KNOWN_TIME: Duration = Duration::from_secs(10);
+/// A leader recognises the repetition of only so many of a producer's last batches.
+const RECOGNISED_BATCHES: usize = 5;
 /// A leader can return these after it has appended the batch.
 const INCONCLUSIVE: [ErrorCode; 5] = [
     ErrorCode::KafkaStorageError,
@@ -40,8 +42,11 @@ pub(super) struct PartitionQueue<M> {
     /// With the sequence of the next sealed batch.
     producer: ProducerFields,
     open: Option<(BatchBuilder, Vec<M>)>,
-    /// The oldest first: those that are `passed`, those `in_flight`, and the rest.
+    /// The oldest first: those that are `unrecognised`, those `passed`, those `in_flight`, and the rest.
     sealed: VecDeque<SealedBatch<M>>,
+    /// The leader has refused their sequences, perhaps because it has stored too many later batches. It accepts only
+    /// consecutive sequences, so its acknowledgement of the next batch proves that they are stored.
+    unrecognised: usize,
     /// The responses since the oldest batch has failed. These batches are sent again, whatever their responses were.
     passed: usize,
     in_flight: usize,
@@ -54,6 +59,7 @@ pub(super) struct PartitionQueue<M> {
 #[derive(Debug)]
 struct SealedBatch<M> {
     bytes: Bytes,
+    records: i64,
     marks: Vec<M>,
     /// An attempt may have stored it.
     is_in_doubt: bool,
@@ -79,6 +85,7 @@ impl<M: Copy> PartitionQueue<M> {
             producer,
             open: None,
             sealed: VecDeque::new(),
+            unrecognised: 0,
             passed: 0,
             in_flight: 0,
             error: None,
@@ -125,7 +132,12 @@ impl<M: Copy> PartitionQueue<M> {
             Ok(batch) => self.add_sealed(&batch, marks),
             Err(error) => {
                 // Its records stay unwritten.
-                self.sealed.push_back(SealedBatch { bytes: Bytes::new(), marks, is_in_doubt: false });
+                self.sealed.push_back(SealedBatch {
+                    bytes: Bytes::new(),
+                    records: 0,
+                    marks,
+                    is_in_doubt: false,
+                });
                 self.is_closed = true;
                 return Err(ClientError::unwritable(error));
             }
@@ -138,7 +150,12 @@ impl<M: Copy> PartitionQueue<M> {
             self.producer.base_sequence = next_sequence(batch.header.last_sequence());
         }
         self.bytes += batch.size();
-        self.sealed.push_back(SealedBatch { bytes: batch.to_bytes(), marks, is_in_doubt: false });
+        self.sealed.push_back(SealedBatch {
+            bytes: batch.to_bytes(),
+            records: batch.header.count.into(),
+            marks,
+            is_in_doubt: false,
+        });
     }
 
     fn is_idempotent(&self) -> bool {
@@ -186,7 +203,7 @@ impl<M: Copy> PartitionQueue<M> {
             self.seal()?;
         }
         self.in_flight += 1;
-        Ok(self.sealed[self.in_flight - 1].bytes.clone())
+        Ok(self.sealed[self.unrecognised + self.in_flight - 1].bytes.clone())
     }
 
     /// Takes the outcome of the oldest batch in flight.
@@ -197,14 +214,16 @@ impl<M: Copy> PartitionQueue<M> {
         options: &WriterOptions,
     ) -> Option<WriteEvent<M>> {
         self.in_flight -= 1;
-        if let (0, Ok(first_offset)) = (self.passed, &outcome) {
-            let SealedBatch { bytes, marks, .. } = self.sealed.pop_front()?;
-            self.bytes -= bytes.len();
-            (self.delay, self.acknowledged_at) = (None, Some(Instant::now()));
-            return Some(WriteEvent::Written { partition, first_offset: *first_offset, marks });
+        if let (0, Ok(offset)) = (self.passed, &outcome) {
+            return self.acknowledged(partition, *offset);
         }
         let code = outcome.as_ref().err().and_then(ClientError::code);
-        self.sealed[self.passed].is_in_doubt |= code.is_none_or(|code| INCONCLUSIVE.contains(&code));
+        if code == Some(ErrorCode::OutOfOrderSequenceNumber) && self.may_be_overtaken() {
+            self.unrecognised += 1;
+            return None;
+        }
+        self.sealed[self.unrecognised + self.passed].is_in_doubt |=
+            code.is_none_or(|code| INCONCLUSIVE.contains(&code));
         self.passed += 1;
         self.error = self.error.take().or(outcome.err());
         if self.in_flight > 0 {
@@ -213,6 +232,23 @@ impl<M: Copy> PartitionQueue<M> {
         self.passed = 0;
         let error = self.error.take()?;
         self.delay(partition, error, options)
+    }
+
+    /// Whether the leader may have stored so many batches after a repeated one that it does not recognise it.
+    fn may_be_overtaken(&self) -> bool {
+        let later = self.sealed.get(self.unrecognised + RECOGNISED_BATCHES);
+        self.delay.is_some() && self.in_flight + self.passed == 0 && later.is_some_and(|it| it.is_in_doubt)
+    }
+
+    /// `offset` is that of the batch after the unrecognised ones.
+    fn acknowledged(&mut self, partition: usize, offset: i64) -> Option<WriteEvent<M>> {
+        let earlier = Vec::from_iter(self.sealed.drain(..std::mem::take(&mut self.unrecognised)));
+        let SealedBatch { bytes, mut marks, .. } = self.sealed.pop_front()?;
+        self.bytes -= bytes.len() + earlier.iter().map(|batch| batch.bytes.len()).sum::<usize>();
+        let first_offset = offset - earlier.iter().map(|batch| batch.records).sum::<i64>();
+        marks.splice(..0, earlier.into_iter().flat_map(|batch| batch.marks));
+        (self.delay, self.acknowledged_at) = (None, Some(Instant::now()));
+        Some(WriteEvent::Written { partition, first_offset, marks })
     }
 
     /// Plans another attempt for the oldest batch, or gives it up. No batch is in flight.
@@ -225,6 +261,8 @@ impl<M: Copy> PartitionQueue<M> {
         if self.is_closed {
             return None;
         }
+        // Another leader may lack them.
+        self.unrecognised = 0;
         let now = Instant::now();
         let may_repeat =
             self.is_idempotent() || error.is_transient() || self.sealed.iter().all(|it| !it.is_in_doubt);
@@ -262,7 +300,8 @@ impl<M: Copy> PartitionQueue<M> {
     }
 
     pub fn unwritten(&self) -> impl Iterator<Item = (M, bool)> {
-        let in_flight = self.passed..self.passed + self.in_flight;
+        let first = self.unrecognised + self.passed;
+        let in_flight = first..first + self.in_flight;
         let sealed = self.sealed.iter().enumerate();
         let sealed =
             sealed.map(move |(at, batch)| (&batch.marks, batch.is_in_doubt || in_flight.contains(&at)));

@@ -69,7 +69,8 @@ proptest! {
         while queue.has_work() {
             in_flight.extend(send(&mut queue));
             let outcome = append(&mut log, in_flight.pop_front().unwrap(), fates.next().unwrap_or(Fate::Served));
-            if let Some(WriteEvent::Written { marks, .. }) = queue.answered(0, outcome, &options) {
+            if let Some(WriteEvent::Written { marks, first_offset, .. }) = queue.answered(0, outcome, &options) {
+                prop_assert_eq!(first_offset, written.len() as i64);
                 written.extend(marks);
             }
             prop_assert!(log.starts_with(&written));
@@ -81,14 +82,65 @@ proptest! {
 }
 
 #[test]
-fn five_batches_are_in_flight_once_the_leader_knows_the_producer() {
+fn many_batches_are_in_flight_once_the_leader_knows_the_producer() {
     let options = WriterOptions::default();
-    for (producer, expected) in [(PRODUCER, 5), (ProducerFields::NONE, 1)] {
+    for (producer, expected) in [(PRODUCER, RECORDS as usize - 1), (ProducerFields::NONE, 1)] {
         let mut queue = queue_of(producer, &options);
         assert_eq!(send(&mut queue).len(), 1);
         queue.answered(0, Ok(0), &options);
         assert_eq!(send(&mut queue).len(), expected);
     }
+}
+
+/// The queue after the first batch was acknowledged, and the connection was lost with all others in flight.
+fn queue_in_doubt(options: &WriterOptions) -> PartitionQueue<i32> {
+    let mut queue = queue_of(PRODUCER, options);
+    send(&mut queue);
+    queue.answered(0, Ok(0), options);
+    for _ in send(&mut queue) {
+        queue.answered(0, Err(ClientError::NotListening { address: "a:1".into() }), options);
+    }
+    queue
+}
+
+/// Sends one batch at a time. Returns the first event.
+fn repeat_until_event(
+    queue: &mut PartitionQueue<i32>,
+    log: &mut Vec<i32>,
+    options: &WriterOptions,
+) -> WriteEvent<i32> {
+    loop {
+        let [sequence] = send(queue)[..] else { panic!("one batch is repeated at a time") };
+        if let Some(event) = queue.answered(0, append(log, sequence, Fate::Served), options) {
+            return event;
+        }
+    }
+}
+
+#[test]
+fn a_recognised_batch_proves_the_earlier_ones() {
+    let (options, mut log) = (WriterOptions::default(), Vec::from_iter(0..20));
+    let event = repeat_until_event(&mut queue_in_doubt(&options), &mut log, &options);
+    let WriteEvent::Written { first_offset: 1, marks, .. } = event else { panic!("{event:?}") };
+    assert_eq!((marks, log.len()), (Vec::from_iter(1..16), 20));
+}
+
+#[test]
+fn a_leader_that_has_lost_acknowledged_batches_proves_nothing() {
+    let (options, mut log) = (WriterOptions::default(), vec![-1]);
+    let event = repeat_until_event(&mut queue_in_doubt(&options), &mut log, &options);
+    assert!(matches!(event, WriteEvent::Failed { first: 1, .. }), "{event:?}");
+}
+
+#[test]
+fn the_next_leader_gets_the_batches_that_its_predecessor_did_not_recognise() {
+    let options = WriterOptions::default();
+    let mut queue = queue_in_doubt(&options);
+    for code in [ErrorCode::OutOfOrderSequenceNumber, ErrorCode::NotLeaderOrFollower] {
+        send(&mut queue);
+        queue.answered(0, Err(refusal(code, "")), &options);
+    }
+    assert_eq!(send(&mut queue), [1]);
 }
 
 #[tokio::test(start_paused = true)]

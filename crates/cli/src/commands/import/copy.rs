@@ -148,9 +148,9 @@ impl<'a> DirectoryCopy<'a> {
                 WriteEvent::Written { partition, first_offset, marks } => {
                     let copy = &mut self.partitions[partition];
                     let end = copy.missing.end;
-                    copy.missing.end += marks[0].records;
-                    copy.copied_bytes += marks[0].bytes;
-                    copy.unacknowledged -= 1;
+                    copy.missing.end += marks.iter().map(|run| run.records).sum::<i64>();
+                    copy.copied_bytes += marks.iter().map(|run| run.bytes).sum::<u64>();
+                    copy.unacknowledged -= marks.len();
                     if first_offset != end {
                         self.fail(partition, PartitionCopyError::Mixed(end));
                     }

@@ -14,20 +14,24 @@ mod settings;
 use crate::operations::log_dir;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topic_limits::{TopicLimits, set_command};
-use crate::operations::topics::{add_partitions, creatable, create};
+use crate::operations::topics::{add_partitions, creatable};
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::output::{Table, bytes, tell};
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::confirm;
 use clap::Args;
+use client::topics::create_each;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition, OffsetAt};
 use common::types::counted;
 use compare::{ComparedPartition, Comparison, MissingRecords, compare};
 use copy::{DirectoryCopy, PartitionCopy};
+use futures_util::future::{join, try_join};
 use not_copied::NotCopied;
 use partition_files::PartitionFiles;
+use settings::SettingsByTopic;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
 const OTHER_RECORDS: &str =
@@ -60,7 +64,9 @@ impl ImportArgs {
         let mut import =
             Import { cluster: self.cluster.connect().await?, partitions: &partitions, not_copied };
         let known = import.known_topics().await?;
-        let compared = import.compare(&known).await?;
+        let (mut lane, names) = (import.cluster.lane(), Vec::from_iter(known.keys().cloned()));
+        let (compared, described) =
+            try_join(import.compare(&known), settings::describe(&mut lane, &names)).await?;
         let mut table = Table::new(&["topic", "partition", "bytes", "plan"]);
         for ((topic, index), outcome) in &compared {
             let bytes = partitions[&(topic.clone(), *index)].bytes;
@@ -73,7 +79,7 @@ impl ImportArgs {
                 missing.insert(place, records);
             }
         }
-        import.check_settings(&known, &mut missing).await?;
+        import.check_settings(described, &mut missing)?;
         if !missing.is_empty() {
             confirm("Copy the records of these partitions?", self.yes)?;
             let created = import.create_topics(&known, &mut missing).await?;
@@ -153,15 +159,17 @@ impl<'a> Import<'a> {
     }
 
     /// Leaves out the partitions of existing topics that would delete or refuse their records.
-    async fn check_settings(
+    fn check_settings(
         &mut self,
-        known: &BTreeMap<String, ClusterTopic>,
+        described: SettingsByTopic,
         missing: &mut BTreeMap<NamedPartition, MissingRecords>,
     ) -> Result<(), ClientError> {
-        let topics: BTreeSet<String> = missing.keys().map(|(topic, _)| topic.clone()).collect();
-        let topics: Vec<String> = topics.into_iter().filter(|topic| known.contains_key(topic)).collect();
-        for (topic, settings) in settings::describe(&mut self.cluster, &topics).await? {
-            let needed = settings::needed(&settings, &self.files_of(&topic, missing));
+        for (topic, settings) in described {
+            let files = self.files_of(&topic, missing);
+            if files.is_empty() {
+                continue;
+            }
+            let needed = settings::needed(&settings?, &files);
             if !needed.is_empty() {
                 let why = format!(
                     "the topic would delete or reject records: run {}, then retry the import",
@@ -178,7 +186,7 @@ impl<'a> Import<'a> {
         topic: &str,
         missing: &BTreeMap<NamedPartition, MissingRecords>,
     ) -> Vec<&PartitionFiles> {
-        missing.keys().filter(|place| place.0 == topic).map(|place| &self.partitions[place]).collect()
+        missing.range(partitions_of(topic)).map(|(place, _)| &self.partitions[place]).collect()
     }
 
     fn leave_out(
@@ -187,10 +195,9 @@ impl<'a> Import<'a> {
         missing: &mut BTreeMap<NamedPartition, MissingRecords>,
         why: impl ToString,
     ) {
-        for place in missing.keys().filter(|place| place.0 == topic) {
-            self.not_copied.add(place, why.to_string());
+        for (place, _) in missing.extract_if(partitions_of(topic), |_, _| true) {
+            self.not_copied.add(&place, why.to_string());
         }
-        missing.retain(|place, _| place.0 != topic);
     }
 
     /// Creates the topics that are missing, and adds partitions to the others. Returns the new ones.
@@ -202,42 +209,57 @@ impl<'a> Import<'a> {
         // The last partition of each topic counts.
         let counts: BTreeMap<String, i32> =
             missing.keys().map(|(topic, index)| (topic.clone(), index + 1)).collect();
-        let mut created = vec![];
+        let keep = settings::KEEP_EVERYTHING.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let (mut wanted, mut outcomes) = (vec![], vec![]);
         for (topic, count) in counts {
-            let outcome = match known.get(&topic) {
-                None => self.create_topic(&topic, count, missing).await.map(|()| created.push(topic.clone())),
+            match known.get(&topic) {
+                None => wanted.push(creatable(&topic, Some(count), None, &keep)),
                 Some(known) if (known.partitions.len() as i32) < count => {
-                    add_partitions(&mut self.cluster, &topic, count, None).await
+                    let added = add_partitions(&mut self.cluster, &topic, count, None).await;
+                    outcomes.push((topic, added));
                 }
-                Some(_) => Ok(()),
-            };
+                Some(_) => {}
+            }
+        }
+        let mut created = vec![];
+        for (topic, outcome) in create_each(&mut self.cluster, wanted).await? {
+            match outcome {
+                Ok(()) => created.push(topic),
+                refused => outcomes.push((topic, refused)),
+            }
+        }
+        outcomes.extend(self.raise_limits(&created, missing).await?);
+        for (topic, outcome) in outcomes {
             match outcome {
                 Err(why @ ClientError::Refused { .. }) => self.leave_out(&topic, missing, why),
                 outcome => outcome?,
             }
         }
+        created.retain(|topic| !self.files_of(topic, missing).is_empty());
+        created.sort();
         Ok(created)
     }
 
-    async fn create_topic(
+    /// Lets new topics accept their records. Returns the outcome for each.
+    async fn raise_limits(
         &mut self,
-        topic: &str,
-        count: i32,
+        topics: &[String],
         missing: &BTreeMap<NamedPartition, MissingRecords>,
-    ) -> Result<(), ClientError> {
-        let keep = settings::KEEP_EVERYTHING.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        create(&mut self.cluster, vec![creatable(topic, Some(count), None, &keep)], false).await?;
-        let topics = [topic.to_owned()];
-        let described = self
-            .cluster
-            .retry_for_new_topic(async |client| settings::describe(client, &topics).await)
-            .await?;
-        let needed = settings::needed(&described[topic], &self.files_of(topic, missing));
-        let needed: Vec<_> = needed.into_iter().map(|(key, value)| (key.to_owned(), value)).collect();
-        match needed[..] {
-            [] => Ok(()),
-            _ => self.cluster.set_configs(ConfigOwner::Topic, topic, &needed, &[]).await,
+    ) -> Result<Vec<(String, Result<(), ClientError>)>, ClientError> {
+        let mut outcomes = vec![];
+        for (topic, settings) in settings::describe_new(&mut self.cluster, topics).await? {
+            let raised = async {
+                let needed = settings::needed(&settings?, &self.files_of(&topic, missing));
+                let needed = Vec::from_iter(needed.into_iter().map(|(key, value)| (key.to_owned(), value)));
+                if needed.is_empty() {
+                    return Ok(());
+                }
+                self.cluster.set_configs(ConfigOwner::Topic, &topic, &needed, &[]).await
+            };
+            let outcome = raised.await;
+            outcomes.push((topic, outcome));
         }
+        Ok(outcomes)
     }
 
     /// Leaves out the partitions whose leader is unknown.
@@ -247,14 +269,20 @@ impl<'a> Import<'a> {
     ) -> Result<DirectoryCopy<'a>, ClientError> {
         let mut names = Vec::from_iter(missing.keys().map(|(topic, _)| topic.clone()));
         names.dedup();
-        let found = self.cluster.each_topic(&names).await?;
+        let (mut for_settings, mut for_id) = (self.cluster.lane(), self.cluster.lane());
+        let (settings, found) = join(
+            settings::describe(&mut for_settings, &names),
+            try_join(self.cluster.each_topic(&names), for_id.new_producer()),
+        )
+        .await;
+        let (found, producer) = found?;
         let mut leaders = BTreeMap::from_iter(found.iter().flatten().flat_map(ClusterTopic::known_leaders));
         // Without the settings, no batches are merged.
-        let settings = settings::describe(&mut self.cluster, &names).await.unwrap_or_default();
-        let budgets =
-            settings.into_iter().map(|(topic, values)| (topic, TopicLimits::new(values).batch_budget()));
-        let budgets = BTreeMap::from_iter(budgets);
-        let (mut copy, producer) = (DirectoryCopy::new(), self.cluster.new_producer().await?);
+        let budgets = settings
+            .into_iter()
+            .flatten()
+            .filter_map(|(topic, values)| Some((topic, TopicLimits::new(values.ok()?).batch_budget())));
+        let (mut copy, budgets) = (DirectoryCopy::new(), BTreeMap::from_iter(budgets));
         for (place, records) in missing {
             let leader = match leaders.remove(&place) {
                 Some(leader) => Ok(leader),
@@ -294,6 +322,10 @@ impl<'a> Import<'a> {
         progress.end()?;
         Ok(tell(&format!("copied {}", copied(&copy)))?)
     }
+}
+
+fn partitions_of(topic: &str) -> RangeInclusive<NamedPartition> {
+    (topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX)
 }
 
 fn report_retention(created: &[String]) -> Result<(), CommandError> {

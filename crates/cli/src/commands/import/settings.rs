@@ -2,7 +2,8 @@
 
 use super::partition_files::PartitionFiles;
 use crate::operations::topic_limits::{RecordExtent, TopicLimits};
-use client::{ClientError, ClusterClient, ConfigOwner};
+use client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig};
+use common::types::ErrorCode;
 use config::TopicSetting;
 use std::collections::BTreeMap;
 
@@ -16,20 +17,31 @@ pub(crate) const KEEP_EVERYTHING: [(&str, &str); 4] = [
 ];
 
 /// The settings of topics by name.
-pub(crate) type SettingsByTopic = BTreeMap<String, BTreeMap<String, String>>;
+pub(crate) type SettingsByTopic = BTreeMap<String, Result<BTreeMap<String, String>, ClientError>>;
 
 pub async fn describe(
     cluster: &mut ClusterClient,
     topics: &[String],
 ) -> Result<SettingsByTopic, ClientError> {
-    let mut described = BTreeMap::new();
-    if !topics.is_empty() {
-        for (topic, configs) in cluster.configs(ConfigOwner::Topic, topics).await? {
-            let values = configs.into_iter().filter_map(|config| Some((config.name, config.value?)));
-            described.insert(topic, values.collect());
-        }
-    }
-    Ok(described)
+    let values = |configs: Vec<DescribedConfig>| {
+        configs.into_iter().filter_map(|config| Some((config.name, config.value?))).collect()
+    };
+    let described = cluster.each_config(ConfigOwner::Topic, topics).await?;
+    Ok(described.into_iter().map(|(topic, configs)| (topic, configs.map(values))).collect())
+}
+
+/// Waits until the broker knows the topics.
+pub async fn describe_new(
+    cluster: &mut ClusterClient,
+    topics: &[String],
+) -> Result<SettingsByTopic, ClientError> {
+    let known = cluster.retry_for_new_topic(async |client| {
+        let described = describe(client, topics).await?;
+        let mut errors = described.values().filter_map(|found| found.as_ref().err());
+        let unknown = errors.find(|error| error.code() == Some(ErrorCode::UnknownTopicOrPartition)).cloned();
+        unknown.map_or(Ok(described), Err)
+    });
+    known.await
 }
 
 /// The settings with which a topic would delete or refuse records of these partitions, and the values that they need.

@@ -2,12 +2,14 @@
 
 use client::{ClientError, ClusterClient, NamedPartition, OffsetAt};
 use common::types::ErrorCode;
+use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const FETCH_WAIT: Duration = Duration::from_millis(500);
+const PARALLEL_PARTITIONS: usize = 64;
 /// A quota causes empty responses for a while.
 const MAX_STALL: Duration = Duration::from_secs(60);
 
@@ -23,16 +25,40 @@ pub async fn shift(
     let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
     let end = if committed { OffsetAt::StableEnd } else { OffsetAt::End };
     let mut offsets = cluster.offsets(partitions, end).await?;
-    for (place, leader) in partitions {
-        let Some(end) = offsets.get(place).copied() else { continue };
-        let start = starts.get(place).copied().unwrap_or(0).min(end);
-        let from = from.get(place).copied().unwrap_or(end);
+    for some in partitions.chunks(PARALLEL_PARTITIONS) {
+        let mut counts = vec![];
+        for (place, leader) in some {
+            let Some(end) = offsets.get(place).copied() else { continue };
+            let start = starts.get(place).copied().unwrap_or(0).min(end);
+            let from = from.get(place).copied().unwrap_or(end);
+            let counter = Counter { cluster: cluster.lane(), place, leader: *leader, committed };
+            counts.push(counter.shift(start..end, from, records));
+        }
+        offsets.extend(try_join_all(counts).await?);
+    }
+    Ok(offsets)
+}
+
+struct Counter<'a> {
+    cluster: ClusterClient,
+    place: &'a NamedPartition,
+    leader: i32,
+    committed: bool,
+}
+
+impl Counter<'_> {
+    async fn shift(
+        mut self,
+        log: Range<i64>,
+        from: i64,
+        records: i64,
+    ) -> Result<(NamedPartition, i64), ClientError> {
+        let Range { start, end } = log;
         let estimate = from.saturating_add(records).clamp(start, end);
-        let mut counter = Counter { cluster, place, leader: *leader, committed };
         let counted = match records {
             _ if estimate == start || estimate == end => Ok(estimate),
-            ..0 => counter.backwards(start..from.min(end), (from.min(end) - estimate) as usize).await,
-            _ => counter.forwards(from.max(start)..end, (estimate - from.max(start)) as usize).await,
+            ..0 => self.backwards(start..from.min(end), (from.min(end) - estimate) as usize).await,
+            _ => self.forwards(from.max(start)..end, (estimate - from.max(start)) as usize).await,
         };
         let offset = match counted {
             // A group must be able to skip a corrupt batch.
@@ -46,19 +72,9 @@ pub async fn shift(
             Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => estimate,
             counted => counted?,
         };
-        offsets.insert(place.clone(), offset);
+        Ok((self.place.clone(), offset))
     }
-    Ok(offsets)
-}
 
-struct Counter<'a> {
-    cluster: &'a mut ClusterClient,
-    place: &'a NamedPartition,
-    leader: i32,
-    committed: bool,
-}
-
-impl Counter<'_> {
     /// The offset after the first `count` records of the range.
     async fn forwards(&mut self, mut range: Range<i64>, mut count: usize) -> Result<i64, ClientError> {
         while count > 0 && !range.is_empty() {

@@ -20,6 +20,7 @@ use client::{
 };
 use common::seam::Clock;
 use common::types::ErrorCode;
+use futures_util::future::try_join3;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::io::Read;
@@ -101,9 +102,14 @@ impl<'a> LineProducer<'a> {
         topic: &'a str,
         options: SendOptions,
     ) -> Result<LineProducer<'a>, CommandError> {
-        let found = cluster.create_by_use(&[topic.to_owned()]).await?;
-        let leaders = targets(&found[0], options.partition)?;
-        let limits = TopicLimits::of(cluster, topic).await?;
+        let (mut for_limits, mut for_id) = (cluster.lane(), cluster.lane());
+        let names = [topic.to_owned()];
+        let limits = async { Ok(TopicLimits::of(&mut for_limits, topic).await) };
+        // A user who may not write learns that from the first batch.
+        let producer =
+            async { Ok(timeout(PRODUCER_ID_TIME, for_id.new_producer()).await.ok().and_then(Result::ok)) };
+        let (found, limits, producer) = try_join3(cluster.create_by_use(&names), limits, producer).await?;
+        let (leaders, limits) = (targets(&found[0], options.partition)?, limits?);
         let mut writer = BatchWriter::new(WriterOptions {
             codec: options.codec,
             batch_records: options.batch_records as usize,
@@ -112,8 +118,6 @@ impl<'a> LineProducer<'a> {
             outwaits_queue: options.outwaits_queue,
             tag: None,
         });
-        // A user who may not write learns that from the first batch.
-        let producer = timeout(PRODUCER_ID_TIME, cluster.new_producer()).await.ok().and_then(Result::ok);
         for (place, leader) in &leaders {
             writer.add_partition(place.clone(), *leader, producer.unwrap_or(ProducerFields::NONE));
         }
@@ -279,7 +283,9 @@ impl<'a> LineProducer<'a> {
         Ok(())
     }
 
-    pub(crate) fn warn_of_ignored_delays(&mut self) {
+    /// Gives these warnings when they apply, and also that of delays which the topic ignores.
+    pub(crate) fn warn_of(&mut self, warnings: Vec<RecordWarning>) {
+        self.options.warnings.extend(warnings);
         self.options.warnings.extend(ignored_delay(self.topic, &self.limits));
     }
 

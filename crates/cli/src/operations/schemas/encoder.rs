@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use storage::schema_id::{RecordPart, SchemaId};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 /// The longest delay that a warning is worth. Producing must not depend on the registry.
 const WARNING_TIME: Duration = Duration::from_secs(1);
@@ -103,12 +103,14 @@ impl EncodeArgs {
     ) -> Vec<RecordWarning> {
         let Ok(http) = self.registry.http(target, screen).await else { return vec![] };
         let mut registry = RegistryClient::new(http.as_ref(), cluster);
-        let deadline = Instant::now() + WARNING_TIME;
+        let parts = [RecordPart::Value, RecordPart::Key];
+        let lists = Box::pin(
+            registry.get_each::<Vec<i32>>(parts.map(|part| versions_of(&part.subject(topic))).into()),
+        );
+        let Ok(Ok(lists)) = timeout(WARNING_TIME, lists).await else { return vec![] };
         let mut warnings = vec![];
-        for part in [RecordPart::Value, RecordPart::Key] {
-            let subject = part.subject(topic);
-            let versions = Box::pin(registry.get::<Vec<i32>>(versions_of(&subject)));
-            let Ok(Ok(versions)) = timeout_at(deadline, versions).await else { continue };
+        for (part, versions) in parts.into_iter().zip(lists) {
+            let (subject, Ok(versions)) = (part.subject(topic), versions) else { continue };
             if self.schema(part, topic).is_none() {
                 warnings.push(plain_warning(part, &subject, screen));
             } else if part == RecordPart::Key && self.key_schema.is_none() && versions.len() > 1 {
