@@ -292,7 +292,7 @@ where
 #[cold]
 fn malformed(error: codec::BadRequest, peer: &ClientInfo) -> Outgoing {
     tracing::debug!(%error, client = %peer.remote, "malformed request; closing the connection");
-    Outgoing::Close("malformed request body")
+    Outgoing::Close(error.limit.unwrap_or("malformed request body"))
 }
 
 #[cfg(test)]

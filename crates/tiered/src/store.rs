@@ -237,6 +237,9 @@ impl RemoteStore {
             match self.requests.attempt(TimeLimit::Silence(0), self.bucket.get(path)).await {
                 Ok(found) => return Ok(found),
                 Err(TierError::Timeout(_)) => break,
+                Err(TierError::Bucket(BucketError::TooLarge(_))) => {
+                    return Err(TierError::Corrupt(format!("{path}, which exceeds the limit of 1 GiB,")));
+                }
                 Err(error) => retries.after(error).await?,
             }
         }

@@ -18,6 +18,8 @@ pub enum BucketError {
     Conflict(String),
     #[error("the object {0} is archived")]
     Archived(String),
+    #[error("the object {0} exceeds the limit of 1 GiB")]
+    TooLarge(String),
     /// The store asks for fewer requests: 429 or 503.
     #[error("{0}")]
     Throttled(String),
@@ -30,6 +32,9 @@ pub enum BucketError {
 }
 
 pub type BucketResult<T> = Result<T, BucketError>;
+
+/// The limit of [`Bucket::get`], which reads manifests and other metadata into memory.
+pub const MAX_WHOLE_OBJECT_BYTES: u64 = 1 << 30;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedObject {

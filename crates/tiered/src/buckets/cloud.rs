@@ -4,8 +4,8 @@ use super::connector::CopyPending;
 use async_trait::async_trait;
 use bytes::Bytes;
 use common::seam::bucket::{
-    Bucket, BucketError, BucketResult, ListedObject, ListingPage, MultipartUpload, ObjectVersion,
-    PutCondition,
+    Bucket, BucketError, BucketResult, ListedObject, ListingPage, MAX_WHOLE_OBJECT_BYTES, MultipartUpload,
+    ObjectVersion, PutCondition,
 };
 use common::types::Wall;
 use object_store::client::{HttpError, HttpErrorKind};
@@ -81,6 +81,9 @@ impl CloudBucket {
 impl Bucket for CloudBucket {
     async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)> {
         let found = self.store.get(&self.path(name)).await.map_err(|error| convert_for_read(error, name))?;
+        if found.meta.size > MAX_WHOLE_OBJECT_BYTES {
+            return Err(BucketError::TooLarge(name.into()));
+        }
         let version =
             ObjectVersion { e_tag: found.meta.e_tag.clone(), generation: found.meta.version.clone() };
         Ok((found.bytes().await.map_err(convert)?, version))

@@ -6,8 +6,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use common::seam;
 use common::seam::bucket::{
-    Bucket, BucketError, BucketResult, ListedObject, ListingPage, MultipartUpload, ObjectVersion,
-    PutCondition,
+    Bucket, BucketError, BucketResult, ListedObject, ListingPage, MAX_WHOLE_OBJECT_BYTES, MultipartUpload,
+    ObjectVersion, PutCondition,
 };
 use common::types::Wall;
 use std::collections::BTreeSet;
@@ -110,16 +110,20 @@ impl DirectoryBucket {
 #[async_trait]
 impl Bucket for DirectoryBucket {
     async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)> {
-        if self.is_confined {
-            // A read-only medium has no fsync.
-            return self.run(name, read).await;
-        }
-        self.run(name, |path| {
+        // A read-only medium has no fsync.
+        let syncs = !self.is_confined;
+        let found = self.run(name, move |path| {
+            if fs::metadata(path)?.len() > MAX_WHOLE_OBJECT_BYTES {
+                return Ok(None);
+            }
             let found = read(path)?;
-            // Readers act on the content, so it must be durable even if its writer has not got that far.
-            File::open(parent(path))?.sync_all().map(|()| found)
-        })
-        .await
+            if syncs {
+                // Readers act on the content, so it must be durable even if its writer has not got that far.
+                File::open(parent(path))?.sync_all()?;
+            }
+            Ok(Some(found))
+        });
+        found.await?.ok_or_else(|| BucketError::TooLarge(name.into()))
     }
 
     async fn get_range(&self, name: &str, range: Range<u64>) -> BucketResult<Bytes> {
@@ -312,6 +316,14 @@ mod tests {
         assert!(
             bucket.list("a", None).await.unwrap().objects.iter().all(|object| !object.name.ends_with(".tmp"))
         );
+    }
+
+    #[tokio::test]
+    async fn a_huge_object_is_not_read_into_memory() {
+        let dir = tempfile::tempdir().unwrap();
+        File::create(dir.path().join("manifest")).unwrap().set_len(MAX_WHOLE_OBJECT_BYTES + 1).unwrap();
+        let found = DirectoryBucket::new(dir.path().into()).get("manifest").await;
+        assert_eq!(found, Err(BucketError::TooLarge("manifest".into())));
     }
 
     #[tokio::test]

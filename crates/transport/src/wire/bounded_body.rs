@@ -4,7 +4,8 @@
 //! that six bytes could allocate 300 GB. [`BoundedBody`] checks the lengths while the decoder reads them:
 //! - Every element takes at least one byte, so that an array cannot have more elements than its body has bytes. Lengths
 //!   up to [`UNCHECKED_LEN`] are always accepted.
-//! - Every element has at least one number (a length counts as one), and a request has at most [`max_numbers`].
+//! - Every element has at least one number (a length counts as one), and a request has at most [`MAX_NUMBERS`].
+//! - An array has at most [`MAX_ENTRIES`], unless its request has fields of type `bytes`, whose lengths look the same.
 //! - Unsigned varints above these bounds are refused: they are the lengths of compact arrays and strings, or the
 //!   counts, sizes and numbers of tags, none of which can be larger in a valid request.
 //! - An `int32` is either an array length or an ordinary number. A value above the bounds is replaced by
@@ -26,8 +27,11 @@ use super::text::Repairs;
 const UNCHECKED_LEN: usize = 32_768;
 /// Negative, and not the -1 of null.
 const NOT_A_LENGTH: i32 = -2;
-/// The number limit of small requests.
-const MIN_NUMBER_LIMIT: usize = 2 << 20;
+/// A number takes up to 150 bytes of memory when decoded (an unknown tag); text and records take no more than in the
+/// body.
+const MAX_NUMBERS: usize = 2_000_000;
+/// A handler takes some hundred bytes for each topic or group that a request names.
+const MAX_ENTRIES: usize = 500_000;
 
 /// The mode of a decoding pass. The default is the first pass.
 #[derive(Clone, Copy, Debug, Default)]
@@ -45,27 +49,23 @@ pub struct BoundedBody {
     max_len: usize,
     /// The numbers that may still be read. Each byte of a varint counts as one.
     numbers: usize,
+    /// The remaining bytes after the last length that only [`MAX_ENTRIES`] forbids.
+    long_list_at: Option<usize>,
     is_checked: bool,
     /// Whether an `int32` was replaced by [`NOT_A_LENGTH`], so that the body must be decoded again.
     pub replaced: bool,
     repairs: Option<Repairs>,
 }
 
-/// The most numbers in a body of this size. A number takes up to 150 bytes of memory when decoded (an unknown tag);
-/// text and records take no more than in the body.
-fn max_numbers(body: usize) -> usize {
-    MIN_NUMBER_LIMIT.max(body / 8)
-}
-
 impl BoundedBody {
     /// `has_bytes`: the request has fields of type `bytes`, which can be as long as its body.
     pub fn new(body: Bytes, has_bytes: bool, reading: Reading) -> BoundedBody {
-        let numbers = max_numbers(body.len());
-        let max_len = if has_bytes { body.len() } else { body.len().min(numbers) };
+        let max_len = if has_bytes { body.len() } else { body.len().min(MAX_ENTRIES) };
         BoundedBody {
             body,
             max_len: max_len.max(UNCHECKED_LEN),
-            numbers,
+            numbers: MAX_NUMBERS,
+            long_list_at: None,
             is_checked: reading.is_checked,
             replaced: false,
             repairs: reading.repairs.then(Repairs::default),
@@ -84,9 +84,19 @@ impl BoundedBody {
         }
     }
 
-    /// Whether the body exceeded its number limit, which ends it early.
-    pub(crate) fn has_too_many_numbers(&self) -> bool {
-        self.numbers == 0
+    /// The limit at which decoding has failed, as a message for the log.
+    pub(crate) fn exceeded_limit(&self) -> Option<&'static str> {
+        if self.numbers == 0 {
+            Some("the request exceeds the limit of 2,000,000 numeric and length fields; split it")
+        } else if self.long_list_at == Some(self.body.len()) {
+            Some("a list in the request exceeds the limit of 500,000 entries; split it")
+        } else {
+            None
+        }
+    }
+
+    fn note_refused(&mut self, len: usize) {
+        self.long_list_at = (len <= self.body.len()).then_some(self.body.len());
     }
 
     /// Counts a number. The body ends at the limit, so that decoding fails.
@@ -129,6 +139,7 @@ impl Buf for BoundedBody {
         if byte >= 0x80 {
             let claimed = peek_varint(&self.body) as usize;
             if claimed.saturating_sub(1) > self.max_len {
+                self.note_refused(claimed);
                 return Err(TryGetError { requested: claimed, available: self.body.len() });
             }
         }
@@ -141,6 +152,7 @@ impl Buf for BoundedBody {
         self.count();
         if value > 0 && value as usize > self.max_len && !self.is_checked {
             self.replaced = true;
+            self.note_refused(value as usize);
             return Ok(NOT_A_LENGTH);
         }
         Ok(value)

@@ -3,7 +3,7 @@
 //! Guarantees for any bytes that a client may send (`wire/tests/hostile.rs` tests them with limited address space):
 //! - Decoding does not panic or hang.
 //! - `socket.request.max.bytes` limits the size of the body, and [`super::bounded_body`] the numbers in it. A decoded
-//!   request takes at most 320 MB, or twenty times the size of its body if that is more.
+//!   request takes at most 320 MB more than its body.
 //! - An allocation has at most as many elements as the body has bytes, or 32 Ki, each of up to about 300 bytes. Memory
 //!   for elements that are not decoded stays untouched. A body of 100 MiB can thus reserve 9 GB of address space, which
 //!   matters only if that is limited (`ulimit -v`, strict overcommit).
@@ -29,12 +29,12 @@ pub struct BadRequest {
     pub api_key: i16,
     pub version: i16,
     pub reason: String,
+    /// The limit that a well-formed request has exceeded.
+    pub limit: Option<&'static str>,
 }
 
 /// The largest response, in bytes. Metadata needs far less.
 const MAX_RESPONSE_LEN: usize = 256 << 20;
-
-const TOO_MANY_NUMBERS: &str = "too many numeric and length fields for the message size";
 
 /// A response that is too large, or has a field that its version lacks. The handler is at fault, not the client.
 #[derive(Debug, Error)]
@@ -77,8 +77,9 @@ pub fn decode_response<R: Decodable>(body: Bytes, version: i16) -> anyhow::Resul
 }
 
 fn bad_request(api_key: i16, version: i16, body: &BoundedBody, error: anyhow::Error) -> BadRequest {
-    let reason = if body.has_too_many_numbers() { TOO_MANY_NUMBERS.to_owned() } else { error.to_string() };
-    BadRequest { api_key, version, reason }
+    let limit = body.exceeded_limit();
+    let reason = limit.map_or_else(|| error.to_string(), str::to_owned);
+    BadRequest { api_key, version, reason, limit }
 }
 
 /// Encodes a whole response frame in one buffer of the exact size.

@@ -91,18 +91,28 @@ fn spliced<R: Request + 'static>(random: &mut RandomBuf, version: i16) {
     }
 }
 
-/// Topics of three bytes each exceed the number limit; the same number of topics with long names does not.
 #[test]
-fn large_requests_are_limited_in_numbers_but_not_in_text() {
-    const TOPICS: usize = 1_000_000;
-    let body = |topic: &[u8]| {
-        let before_topics = [0xff, 0xff, 0xff, 0xff, 0, 0xc1, 0x84, 0x3d];
-        Bytes::from([&before_topics[..], &topic.repeat(TOPICS), &[0]].concat())
+fn a_request_with_too_many_entries_is_refused_with_its_limit() {
+    let limit_of_names = |count, version| {
+        let request = DescribeGroupsRequest::default().with_groups(vec![GroupId("g".into()); count]);
+        decode::<DescribeGroupsRequest>(encoded(&request, version), version).err().map(|error| error.limit)
     };
-    let refused = decode::<ListOffsetsRequest>(body(&[1, 1, 0]), 6).unwrap_err();
-    assert!(refused.reason.contains("numeric"), "{refused}");
-    let named = [&[41][..], &[b'n'; 40], &[1, 0]].concat();
-    assert_eq!(decode::<ListOffsetsRequest>(body(&named), 6).unwrap().topics.len(), TOPICS);
+    for version in [0, 5] {
+        assert_eq!(limit_of_names(500_000, version), None);
+        assert!(limit_of_names(500_001, version).flatten().unwrap().contains("500,000 entries"));
+    }
+    let topic = describe_producers_request::TopicRequest::default().with_partition_indexes(vec![0; 500_000]);
+    let nested = DescribeProducersRequest::default().with_topics(vec![topic; 4]);
+    let refused = decode::<DescribeProducersRequest>(encoded(&nested, 0), 0).unwrap_err();
+    assert!(refused.limit.unwrap().contains("2,000,000 numeric"));
+    let false_length = Bytes::from_static(FALSE_LENGTHS[0]);
+    assert_eq!(decode::<DescribeGroupsRequest>(false_length, 0).unwrap_err().limit, None);
+}
+
+fn encoded(request: &impl Request, version: i16) -> Bytes {
+    let mut body = BytesMut::new();
+    request.encode(&mut body, version).unwrap();
+    body.freeze()
 }
 
 /// The members share their metadata, so that the test itself needs little memory.
