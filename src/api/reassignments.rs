@@ -92,6 +92,7 @@ impl Api for ListPartitionReassignmentsRequest {
         cx.authorize(Operation::Describe, Resource::Cluster)?;
         let image = cx.image();
         let topics: Vec<OngoingTopicReassignment> = match &self.topics {
+            _ if !image.topics.has_reassignments() => vec![],
             None => {
                 let topics = image.topics.iter();
                 topics.filter_map(|topic| ongoing(topic, topic.partitions())).collect()

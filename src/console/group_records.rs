@@ -15,7 +15,7 @@ pub fn decode_group_record(key: &[u8], value: Option<&[u8]>) -> Option<[String; 
     };
     let parts = match GroupEvent::decode(Replayed::Record { producer_id: -1, record })? {
         GroupEvent::Offset { key: OffsetKey { group, topic, partition }, value } => [
-            json!({"type": "offset", "group": group, "topic": topic, "partition": partition}),
+            json!({"type": "offset", "group": *group, "topic": *topic, "partition": partition}),
             value.map(commit).into(),
         ],
         GroupEvent::Group { group, value } => {

@@ -1,6 +1,6 @@
 //! DescribeGroups, ListGroups and DeleteGroups.
 
-use super::{call, code, in_order, string, text};
+use super::{call, code, in_order, query_each, string, text};
 use crate::api::authorizer::{Authorized, Resource};
 use crate::api::context::Context;
 use crate::api::request_merge::first_of_each;
@@ -61,15 +61,16 @@ pub(super) fn names(groups: Vec<GroupId>) -> Vec<String> {
 }
 
 async fn describe_all(groups: Arc<GroupCoordinator>, names: Vec<String>) -> Vec<(String, Described)> {
-    let describe = async |group: String| {
-        let found = groups.query(&group, |machine| (machine.describe(&group), machine.kind_of(&group))).await;
-        (group, found.unwrap_or_else(|code| (Err(code), None)))
-    };
-    in_order(names.into_iter().map(describe)).await
+    let found =
+        query_each(&groups, &names, |machine, name| (machine.describe(name), machine.kind_of(name))).await;
+    names
+        .into_iter()
+        .zip(found.into_iter().map(|found| found.unwrap_or_else(|code| (Err(code), None))))
+        .collect()
 }
 
 fn group_response(version: i16, name: String, (reply, kind): Described, operations: i32) -> DescribedGroup {
-    let message = super::not_found(&name, "classic", kind);
+    let message = reply.as_ref().err().and_then(|_| super::not_found(&name, "classic", kind));
     let group = DescribedGroup::default().with_group_id(GroupId(text(name)));
     let group = if version >= DESCRIBE_OPERATIONS_SINCE {
         group.with_authorized_operations(operations)

@@ -1,7 +1,7 @@
 //! The common part of ConsumerGroupDescribe, ShareGroupDescribe and StreamsGroupDescribe.
 
 use super::admin::names;
-use super::{call, in_order, not_found, text};
+use super::{call, not_found, query_each, text};
 use crate::api::authorizer::Resource;
 use crate::api::context::Context;
 use crate::api::{ApiReply, Handled};
@@ -64,15 +64,14 @@ struct Found<D> {
 }
 
 async fn find_all<D: Description>(groups: Arc<GroupCoordinator>, names: Vec<String>) -> Vec<Found<D>> {
-    let find = async |name: String| {
-        if name.is_empty() {
-            return Found { name, group: Err(ErrorCode::InvalidGroupId), kind: None };
-        }
-        let found = groups.query(&name, |machine| (D::find(machine, &name), machine.kind_of(&name))).await;
-        let (group, kind) = found.unwrap_or_else(|code| (Err(code), None));
+    let replies =
+        query_each(&groups, &names, |machine, name| (D::find(machine, name), machine.kind_of(name))).await;
+    let found = names.into_iter().zip(replies).map(|(name, reply)| {
+        let reply = if name.is_empty() { Err(ErrorCode::InvalidGroupId) } else { reply };
+        let (group, kind) = reply.unwrap_or_else(|code| (Err(code), None));
         Found { name, group, kind }
-    };
-    in_order(names.into_iter().map(find)).await
+    });
+    found.collect()
 }
 
 fn permitted<D: Description>(cx: &Context, has_operations: bool, found: Vec<Found<D>>) -> Vec<D::Group> {

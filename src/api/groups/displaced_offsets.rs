@@ -17,7 +17,7 @@ pub(super) async fn with_displaced(
 ) -> FetchOffsetsReply {
     let image = node.metadata.image();
     let mut topics = reply?;
-    for topic in &mut topics {
+    for topic in topics.iter_mut().filter(|topic| topic.partitions.iter().any(is_missing)) {
         let restored = image.topics.by_name(&topic.name).filter(|found| found.was_restored());
         if let Some(restored) = restored {
             add(node, fetch, topic, restored.id).await?;
@@ -38,9 +38,6 @@ async fn add(
 ) -> Result<(), ErrorCode> {
     let mut missing: Vec<&mut FetchedOffset> =
         topic.partitions.iter_mut().filter(|offset| is_missing(offset)).collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
     let partitions = missing.iter().map(|offset| offset.partition).collect();
     let displaced = FetchOffsets {
         group: fetch.group.clone(),

@@ -30,10 +30,12 @@ use super::context::Context;
 use bytes::Bytes;
 use common::types::ErrorCode;
 use coordinator::group::groups::GroupCoordinator;
+use coordinator::group::machine::GroupMachine;
 use futures_util::future::maybe_done;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
+use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::Poll;
@@ -88,6 +90,33 @@ async fn in_order<F: Future>(commands: impl Iterator<Item = F>) -> Vec<F::Output
         replies.extend(command.as_mut().take_output());
     }
     replies
+}
+
+/// Reads the groups with one query for each shard. The results have the order of `names`.
+async fn query_each<R: Send + 'static>(
+    groups: &GroupCoordinator,
+    names: &[String],
+    query: impl Fn(&GroupMachine, &str) -> R + Sync,
+) -> Vec<Result<R, ErrorCode>> {
+    let mut shards = BTreeMap::<i32, Vec<usize>>::new();
+    for (nth, name) in names.iter().enumerate() {
+        shards.entry(groups.partition_of(name)).or_default().push(nth);
+    }
+    let mut queries = vec![];
+    for own in shards.values() {
+        let read =
+            |machine: &GroupMachine| Vec::from_iter(own.iter().map(|nth| query(machine, &names[*nth])));
+        queries.push(groups.query(&names[own[0]], read));
+    }
+    let replies = in_order(queries.into_iter()).await;
+    let mut results = Vec::from_iter(names.iter().map(|_| Err(ErrorCode::NotCoordinator)));
+    for (own, reply) in shards.values().zip(replies) {
+        match reply {
+            Ok(found) => own.iter().zip(found).for_each(|(nth, found)| results[*nth] = Ok(found)),
+            Err(code) => own.iter().for_each(|nth| results[*nth] = Err(code)),
+        }
+    }
+    results
 }
 
 fn client_id(cx: &Context) -> String {

@@ -126,7 +126,9 @@ pub(super) fn validated<T>(
     let results = requested.iter().map(|(key, partitions)| {
         let found = cx.topic(image, key, Operation::Read);
         let error = |index: i32| match &found {
-            Ok(topic) => topic.partition(index).is_none().then_some(ErrorCode::UnknownTopicOrPartition),
+            Ok(topic) => {
+                (!(0..topic.partition_count()).contains(&index)).then_some(ErrorCode::UnknownTopicOrPartition)
+            }
             Err(error) => Some(*error),
         };
         let partitions = partitions.keys().map(|&index| (index, error(index))).collect();
@@ -332,12 +334,17 @@ async fn without_recreated(
     image: impl Fn() -> Arc<MetadataImage>,
     catch_up: impl Future<Output = Result<(), ErrorCode>>,
 ) -> FetchOffsetsReply {
-    if reply.iter().flatten().any(|topic| has_other_topic(&image(), topic)) && catch_up.await.is_err() {
-        return Err(ErrorCode::CoordinatorLoadInProgress);
+    let earlier = image();
+    let has_other_topic =
+        |topic: &FetchedTopic| topic.partitions.iter().any(is_for_other_topic(&earlier, &topic.name));
+    if !reply.iter().flatten().any(has_other_topic) {
+        return reply;
     }
+    catch_up.await.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
     let known = image();
     for FetchedTopic { name, partitions } in reply.iter_mut().flatten() {
-        for offset in partitions.iter_mut().filter(|offset| is_for_other_topic(&known, name, offset)) {
+        let is_other = is_for_other_topic(&known, name);
+        for offset in partitions.iter_mut().filter(|offset| is_other(offset)) {
             (offset.offset, offset.leader_epoch) = (-1, LeaderEpoch::NONE);
             offset.metadata.clear();
         }
@@ -345,12 +352,9 @@ async fn without_recreated(
     reply
 }
 
-fn has_other_topic(image: &MetadataImage, topic: &FetchedTopic) -> bool {
-    topic.partitions.iter().any(|offset| is_for_other_topic(image, &topic.name, offset))
-}
-
-fn is_for_other_topic(image: &MetadataImage, name: &str, offset: &FetchedOffset) -> bool {
-    match image.topics.by_name(name) {
+fn is_for_other_topic(image: &MetadataImage, name: &str) -> impl Fn(&FetchedOffset) -> bool {
+    let current = image.topics.by_name(name);
+    move |offset| match current {
         _ if offset.topic_id.is_nil() => false,
         Some(topic) => topic.id != offset.topic_id,
         None => image.topics.restorable_by_id(offset.topic_id).is_some(),

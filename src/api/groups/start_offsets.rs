@@ -9,6 +9,7 @@ use common::types::{ErrorCode, LeaderEpoch, Offset, SharePartitionKey, TopicPart
 use coordinator::group::command::{FetchOffsets, FetchOffsetsReply, FetchedOffset, FetchedTopic};
 use futures_util::future::join_all;
 use host::metadata_wait::catch_up;
+use std::collections::BTreeSet;
 
 /// Requests to the leaders at a time. The connections to other brokers are shared.
 pub(super) const CONCURRENT_REQUESTS: usize = 32;
@@ -32,9 +33,13 @@ pub(super) async fn within_logs(
 ) -> FetchOffsetsReply {
     let mut topics = reply?;
     let image = node.metadata.image();
+    let queues = BTreeSet::from_iter(image.configs.queues_listing(&fetch.group));
     for FetchedTopic { name, partitions } in &mut topics {
+        let is_queue = queues.contains(name.as_str());
+        if !is_queue && !partitions.iter().any(|offset| offset.is_start) {
+            continue;
+        }
         let Some(topic) = image.topics.by_name(name) else { continue };
-        let is_queue = image.configs.is_queue_of(name, &fetch.group);
         for offsets in partitions.chunks_mut(CONCURRENT_REQUESTS) {
             let mut checks = vec![];
             for offset in offsets {

@@ -171,7 +171,7 @@ impl GroupMachine {
         });
         let expired = expired.filter(|(topic, partition)| !self.offsets.is_pending(group, topic, *partition));
         let tombstone = |(topic, partition): (&String, i32)| {
-            let key = OffsetKey { group: group.to_owned(), topic: topic.clone(), partition };
+            let key = OffsetKey { group: group.into(), topic: topic.as_str().into(), partition };
             GroupEvent::Offset { key, value: None }
         };
         expired.take(TOMBSTONES_PER_APPEND).map(tombstone).collect()

@@ -10,8 +10,10 @@ use super::records::{GroupEvent, OffsetCommit, OffsetKey, STRING_MAX_BYTES};
 use crate::machine::{BatchKind, StepOutput, Ticket};
 use common::types::{ErrorCode, LeaderEpoch, Now, TopicPartition, Uuid};
 use metadata::image::TopicsImage;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The most producers whose connections are known. Beyond that, all are forgotten.
@@ -52,13 +54,17 @@ impl GroupMachine {
         let image = (self.metadata)();
         let epochs = self.epochs_for(&commit, transaction.is_some());
         let CommitOffsets { group, member, generation, retention, topics, knows_member_epoch, .. } = commit;
-        let mut events = Vec::new();
+        let (group, starts) = (Arc::<str>::from(group.as_str()), self.starts(&group));
+        let queues = BTreeSet::from_iter(image.configs.queues_listing(&group));
+        let may_displace = image.topics.restorable().next().is_some();
+        let mut events = Vec::with_capacity(topics.iter().map(|topic| topic.partitions.len()).sum());
         let mut outcomes = Vec::with_capacity(topics.len());
         for CommitTopic { name, id, partitions } in topics {
-            let mut outcome = TopicResult { name: name.clone(), partitions: Vec::new() };
+            let mut outcome = TopicResult { name, partitions: Vec::with_capacity(partitions.len()) };
+            let name = Arc::<str>::from(outcome.name.as_str());
             let topic = image.topics.by_id(id);
             let is_mirrored = topic.is_some_and(|topic| topic.mirror.is_some());
-            let start = topic.and_then(|topic| self.starts(&group).for_commit(topic, now.wall));
+            let start = topic.and_then(|topic| starts.for_commit(topic, now.wall));
             for offset in partitions {
                 let at = TopicPartition { topic: id, partition: offset.partition };
                 let stale =
@@ -76,10 +82,9 @@ impl GroupMachine {
                 if error.is_none() {
                     let key =
                         OffsetKey { group: group.clone(), topic: name.clone(), partition: offset.partition };
-                    let displaced = self.displaced(&key, id, &image.topics);
+                    let displaced = may_displace.then(|| self.displaced(&key, id, &image.topics)).flatten();
                     events.extend(displaced.map(|(key, value)| event(key, value)));
-                    let needs_epoch =
-                        offset.leader_epoch.known().is_none() && image.configs.is_queue_of(&name, &group);
+                    let needs_epoch = offset.leader_epoch.known().is_none() && queues.contains(&*name);
                     let observed_epoch =
                         needs_epoch.then(|| Some(image.topics.partition(at)?.leader_epoch)).flatten();
                     let last_copy = is_mirrored.then(|| self.last_copy(&group, at)).flatten();
@@ -111,11 +116,10 @@ impl GroupMachine {
         id: Uuid,
         topics: &TopicsImage,
     ) -> Option<(OffsetKey, OffsetCommit)> {
-        topics.restorable().next()?;
         let old = self.offsets.get(&key.group, &key.topic, key.partition)?;
         let is_needed = old.topic_id != id && topics.restorable_by_id(old.topic_id).is_some();
         let name = is_needed.then(|| displaced_name(&key.topic, old.topic_id))?;
-        Some((OffsetKey { topic: name, ..key.clone() }, old.clone()))
+        Some((OffsetKey { topic: name.into(), ..key.clone() }, old.clone()))
     }
 
     /// A commit without a member id creates a group that has only offsets.
@@ -159,15 +163,14 @@ impl GroupMachine {
         let committed = self.offsets.of(&group);
         let pending = self.offsets.pending_of(&group).filter(|_| require_stable);
         let image = (self.metadata)();
-        let added = |name: &str| {
-            image.topics.by_name(name).map_or(0..0, |it| self.starts(&group).added_partitions(it))
-        };
+        let starts = self.starts(&group);
+        let added = |name: &str| image.topics.by_name(name).map_or(0..0, |it| starts.added_partitions(it));
         let topics = topics
             .unwrap_or_else(|| committed.map(|all| partitions_by_topic(all, added)).unwrap_or_default());
         let fetched = topics.into_iter().map(|(name, partitions)| {
             let committed = committed.and_then(|topics| topics.get(&name));
             let pending = pending.and_then(|topics| topics.get(&name));
-            let added = added(&name);
+            let added = LazyCell::new(|| added(&name));
             let partitions = partitions.into_iter().map(|partition| {
                 if pending.is_some_and(|partitions| partitions.contains_key(&partition)) {
                     without_offset(partition, Some(ErrorCode::UnstableOffsetCommit))
@@ -229,7 +232,7 @@ impl GroupMachine {
     fn tombstone(&self, group: &str, topic: &str, partition: i32) -> Option<GroupEvent> {
         let exists = self.offsets.get(group, topic, partition).is_some()
             || self.offsets.is_pending(group, topic, partition);
-        let key = OffsetKey { group: group.to_owned(), topic: topic.to_owned(), partition };
+        let key = OffsetKey { group: group.into(), topic: topic.into(), partition };
         exists.then_some(GroupEvent::Offset { key, value: None })
     }
 }
@@ -288,9 +291,13 @@ fn partitions_by_topic(
     topics: &CommittedTopics,
     added: impl Fn(&str) -> Range<i32>,
 ) -> Vec<(String, Vec<i32>)> {
-    let mut found = BTreeMap::<&str, BTreeSet<i32>>::new();
+    let mut found = BTreeMap::<&str, Vec<i32>>::new();
     for (name, partitions) in topics {
         found.entry(topic_of(name)).or_default().extend(partitions.keys().copied().chain(added(name)));
     }
-    found.into_iter().map(|(name, partitions)| (name.to_owned(), Vec::from_iter(partitions))).collect()
+    for partitions in found.values_mut() {
+        partitions.sort();
+        partitions.dedup();
+    }
+    found.into_iter().map(|(name, partitions)| (name.to_owned(), partitions)).collect()
 }

@@ -439,12 +439,14 @@ impl CoordinatorMachine for GroupMachine {
         match event {
             GroupEvent::Group { group, value } => self.apply_group(group, value.as_ref()),
             GroupEvent::Offset { key, value: Some(value) } => {
-                self.groups.entry(key.group.clone()).or_default();
+                if !self.groups.contains_key(&*key.group) {
+                    self.groups.entry(key.group.to_string()).or_default();
+                }
                 self.offsets.put(key, value.clone());
             }
             GroupEvent::Offset { key, value: None } => self.offsets.remove(key),
             GroupEvent::PendingOffset { producer_id, key, value } => {
-                self.groups.entry(key.group.clone()).or_default();
+                self.groups.entry(key.group.to_string()).or_default();
                 self.offsets.put_pending(*producer_id, key, value.clone());
             }
             GroupEvent::TransactionEnded { producer_id, committed } => {

@@ -42,7 +42,7 @@ impl GroupMachine {
         for event in &mut output.events {
             // The displaced offset of a deleted topic is no copy.
             if let GroupEvent::Offset { key, value: Some(commit) } = event
-                && key.topic == topic_of(&key.topic)
+                && *key.topic == *topic_of(&key.topic)
             {
                 commit.last_copy = Some(LastCopy::Copied(commit.offset));
             }
@@ -103,7 +103,8 @@ impl GroupMachine {
         let topic = (self.metadata)().topics.by_id(at.topic)?.name.clone();
         let commit = self.offsets.get(group, &topic, at.partition)?;
         // The first release stored no topic id, and neither does a commit with its own expiry.
-        (commit.topic_id == at.topic || commit.topic_id.is_nil())
-            .then(|| (OffsetKey { group: group.to_owned(), topic, partition: at.partition }, commit))
+        (commit.topic_id == at.topic || commit.topic_id.is_nil()).then(|| {
+            (OffsetKey { group: group.into(), topic: topic.into(), partition: at.partition }, commit)
+        })
     }
 }

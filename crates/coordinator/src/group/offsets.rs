@@ -108,7 +108,7 @@ impl GroupOffsets {
             commits.values().any(|found| found.commit.topic_id == id)
                 && self.get(group, topic, **at).is_none()
         });
-        let key = move |partition| OffsetKey { group: group.to_owned(), topic: topic.to_owned(), partition };
+        let key = move |partition| OffsetKey { group: group.into(), topic: topic.into(), partition };
         committed.map(|(at, _)| *at).chain(pending.map(|(at, _)| *at)).map(key)
     }
 
@@ -143,9 +143,16 @@ impl GroupOffsets {
 
     fn put_if_later(&mut self, key: &OffsetKey, mut commit: SequencedCommit) {
         let span = CommitSpan::of(&commit.commit);
-        let (topics, all) = self.committed.entry(key.group.clone()).or_insert((BTreeMap::new(), span));
+        // Most commits replace an offset, and need no copy of the names.
+        let (topics, all) = match self.committed.get_mut(&*key.group) {
+            Some(known) => known,
+            None => self.committed.entry(key.group.to_string()).or_insert((BTreeMap::new(), span)),
+        };
         all.extend(span);
-        let partitions = topics.entry(key.topic.clone()).or_default();
+        let partitions = match topics.get_mut(&*key.topic) {
+            Some(known) => known,
+            None => topics.entry(key.topic.to_string()).or_default(),
+        };
         match partitions.get_mut(&key.partition) {
             Some(previous) if previous.sequence >= commit.sequence => {}
             Some(previous) => {
@@ -168,19 +175,19 @@ impl GroupOffsets {
                 keys.remove(key);
             }
         }
-        if let Some((topics, _)) = self.committed.get_mut(&key.group) {
+        if let Some((topics, _)) = self.committed.get_mut(&*key.group) {
             take(topics, key);
             if topics.is_empty() {
-                self.committed.remove(&key.group);
+                self.committed.remove(&*key.group);
             }
         }
     }
 
     fn take_pending(&mut self, key: &OffsetKey) -> BTreeMap<i64, SequencedCommit> {
-        let Some(topics) = self.pending.get_mut(&key.group) else { return BTreeMap::new() };
+        let Some(topics) = self.pending.get_mut(&*key.group) else { return BTreeMap::new() };
         let taken = take(topics, key);
         if topics.is_empty() {
-            self.pending.remove(&key.group);
+            self.pending.remove(&*key.group);
         }
         taken.unwrap_or_default()
     }
@@ -192,8 +199,8 @@ impl GroupOffsets {
     }
 
     fn pending_at(&mut self, key: &OffsetKey) -> &mut BTreeMap<i64, SequencedCommit> {
-        let topics = self.pending.entry(key.group.clone()).or_default();
-        topics.entry(key.topic.clone()).or_default().entry(key.partition).or_default()
+        let topics = self.pending.entry(key.group.to_string()).or_default();
+        topics.entry(key.topic.to_string()).or_default().entry(key.partition).or_default()
     }
 
     pub fn end_transaction(&mut self, producer_id: i64, committed: bool) {
@@ -230,10 +237,10 @@ impl GroupOffsets {
 
 /// Removes an offset, and its topic if that has no other.
 fn take<T>(topics: &mut TopicOffsets<T>, key: &OffsetKey) -> Option<T> {
-    let partitions = topics.get_mut(&key.topic)?;
+    let partitions = topics.get_mut(&*key.topic)?;
     let taken = partitions.remove(&key.partition);
     if partitions.is_empty() {
-        topics.remove(&key.topic);
+        topics.remove(&*key.topic);
     }
     taken
 }
@@ -249,8 +256,8 @@ fn has_any<T>(offsets: &TopicOffsets<T>, topics: &HashSet<String>) -> bool {
 fn keys<'a, T>(group: &'a str, topics: &'a TopicOffsets<T>) -> impl Iterator<Item = OffsetKey> + 'a {
     topics.iter().flat_map(move |(topic, partitions)| {
         partitions.keys().map(move |&partition| OffsetKey {
-            group: group.to_owned(),
-            topic: topic.clone(),
+            group: group.into(),
+            topic: topic.as_str().into(),
             partition,
         })
     })

@@ -82,7 +82,7 @@ impl GroupStarts<'_> {
                     && !self.offsets.is_pending(self.group, name, **partition)
             })?;
             let start = self.for_commit(topic, found.commit.committed_at)?;
-            let key = OffsetKey { group: self.group.to_owned(), topic: name.clone(), partition };
+            let key = OffsetKey { group: self.group.into(), topic: name.as_str().into(), partition };
             let value = OffsetCommit { start: Some(start), ..found.commit.clone() };
             Some(GroupEvent::Offset { key, value: Some(value) })
         });

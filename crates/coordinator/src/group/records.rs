@@ -19,6 +19,7 @@ use crate::machine::{CoordinatorRecord, Replayed};
 use crate::mirrored::LastCopy;
 use bytes::{BufMut, Bytes, BytesMut};
 use common::types::{ErrorCode, LeaderEpoch, Uuid, Wall};
+use std::sync::Arc;
 
 const OFFSET_KEY: i16 = 1;
 const GROUP_KEY: i16 = 2;
@@ -81,8 +82,8 @@ pub enum GroupEvent {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OffsetKey {
-    pub group: String,
-    pub topic: String,
+    pub group: Arc<str>,
+    pub topic: Arc<str>,
     pub partition: i32,
 }
 
@@ -223,7 +224,7 @@ impl OffsetKey {
     }
 
     fn decode(key: &mut SchemaReader) -> Option<Self> {
-        Some(OffsetKey { group: key.string()?, topic: key.string()?, partition: key.i32()? })
+        Some(OffsetKey { group: key.string()?.into(), topic: key.string()?.into(), partition: key.i32()? })
     }
 }
 

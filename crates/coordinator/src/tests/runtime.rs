@@ -349,7 +349,7 @@ fn earlier_commit() -> CoordinatorRecord {
         expires_at: None,
         topic_id: Uuid::nil(),
     };
-    let key = OffsetKey { group: "g".to_owned(), topic: "t".to_owned(), partition: 0 };
+    let key = OffsetKey { group: "g".into(), topic: "t".into(), partition: 0 };
     GroupEvent::Offset { key, value: Some(commit) }.encode()
 }
 

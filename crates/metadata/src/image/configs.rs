@@ -229,5 +229,8 @@ fn listings(
     own: &BTreeMap<String, String>,
 ) -> impl Iterator<Item = (String, String)> {
     let groups = own.get(QUEUE_GROUPS).into_iter().flat_map(|groups| groups.split(','));
-    groups.map(|group| (group.trim().to_owned(), resource.name.clone()))
+    groups
+        .map(str::trim)
+        .filter(|group| !group.is_empty())
+        .map(|group| (group.to_owned(), resource.name.clone()))
 }

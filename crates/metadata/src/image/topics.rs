@@ -28,6 +28,7 @@ pub struct TopicsImage {
     deleted: RedBlackTreeMapSync<Uuid, Arc<Vec<BrokerId>>>,
     partition_count: usize,
     offline_count: usize,
+    reassigning_count: usize,
     /// The number of replicas of existing topics, by log directory. None is 0.
     directory_loads: RedBlackTreeMapSync<Uuid, usize>,
     /// The number of partitions, by their first two replicas. None is 0.
@@ -231,6 +232,11 @@ impl TopicsImage {
         self.offline_count
     }
 
+    /// Whether a partition is being moved.
+    pub fn has_reassignments(&self) -> bool {
+        self.reassigning_count > 0
+    }
+
     /// The deleted topics that can be restored, by id.
     pub fn restorable(&self) -> impl Iterator<Item = &Arc<RestorableTopic>> {
         self.restorable.values()
@@ -293,6 +299,9 @@ impl TopicsImage {
         if partition.leader.is_none() {
             self.offline_count = self.offline_count.wrapping_add_signed(sign);
         }
+        if partition.is_reassigning() {
+            self.reassigning_count = self.reassigning_count.wrapping_add_signed(sign);
+        }
         for replica in &partition.replicas {
             add_to_count(&mut self.directory_loads, replica.directory, sign);
         }
@@ -347,7 +356,9 @@ impl TopicsImage {
         let is_valid = topic.put_partition(partition);
         let changes_counts = |new: &&Arc<PartitionImage>| {
             old.as_ref().is_none_or(|old| {
-                old.replicas != new.replicas || old.leader.is_some() != new.leader.is_some()
+                old.replicas != new.replicas
+                    || old.leader.is_some() != new.leader.is_some()
+                    || old.is_reassigning() != new.is_reassigning()
             })
         };
         if let Some(new) = topic.partition(index).filter(changes_counts).cloned() {

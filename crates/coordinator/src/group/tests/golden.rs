@@ -46,7 +46,7 @@ fn offset(version: i16) -> GroupEvent {
         expires_at: (version == 1).then_some(Wall::from_unix_ms(1_700_000_086_400)),
         topic_id: Uuid::nil(),
     };
-    let key = OffsetKey { group: "grüppe".to_owned(), topic: "topic-1".to_owned(), partition: 7 };
+    let key = OffsetKey { group: "grüppe".into(), topic: "topic-1".into(), partition: 7 };
     GroupEvent::Offset { key, value: Some(value) }
 }
 

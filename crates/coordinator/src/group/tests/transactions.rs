@@ -19,7 +19,7 @@ impl Log {
     }
 
     fn commit(&mut self, producer_id: i64, offset: i64) -> &mut Self {
-        let key = OffsetKey { group: "g".to_owned(), topic: "t".to_owned(), partition: 0 };
+        let key = OffsetKey { group: "g".into(), topic: "t".into(), partition: 0 };
         let value = OffsetCommit {
             observed_epoch: None,
             last_copy: None,
