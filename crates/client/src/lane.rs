@@ -10,7 +10,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-pub(crate) struct Lane {
+pub(crate) struct LinkLane {
     shared: Arc<Mutex<SharedLink>>,
     /// The numbers of its requests in flight, the oldest first.
     awaited: VecDeque<u64>,
@@ -27,9 +27,9 @@ struct SharedLink {
     waiting: Vec<Waker>,
 }
 
-impl Lane {
+impl LinkLane {
     /// The link has no requests in flight.
-    pub fn new(link: Link) -> Lane {
+    pub fn new(link: Link) -> LinkLane {
         let shared = SharedLink {
             link,
             sent: 0,
@@ -38,11 +38,11 @@ impl Lane {
             failure: None,
             waiting: vec![],
         };
-        Lane { shared: Arc::new(Mutex::new(shared)), awaited: VecDeque::new() }
+        LinkLane { shared: Arc::new(Mutex::new(shared)), awaited: VecDeque::new() }
     }
 
-    pub fn another(&self) -> Lane {
-        Lane { shared: self.shared.clone(), awaited: VecDeque::new() }
+    pub fn another(&self) -> LinkLane {
+        LinkLane { shared: self.shared.clone(), awaited: VecDeque::new() }
     }
 
     pub fn with_link<T>(&self, operation: impl FnOnce(&mut Link) -> T) -> T {
@@ -99,7 +99,7 @@ impl SharedLink {
     }
 }
 
-impl Drop for Lane {
+impl Drop for LinkLane {
     fn drop(&mut self) {
         let mut shared = lock(&self.shared);
         if self.awaited.back().is_some_and(|last| *last >= shared.received) {

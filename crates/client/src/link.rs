@@ -1,7 +1,7 @@
 //! The way of a client to a broker: over the network, or within the process if a broker runs the client.
 
 use crate::error::TlsRequired;
-use crate::lane::Lane;
+use crate::lane::LinkLane;
 use bytes::buf::Limit;
 use bytes::{Buf, BufMut, Bytes};
 use common::types::Wall;
@@ -62,7 +62,7 @@ enum Way {
     Network(Stream, Incoming),
     /// Serves one request at a time. The mutex only makes the link `Sync`.
     Process(Arc<dyn HostBroker>, Mutex<Option<HostAnswer<'static, Bytes>>>),
-    Shared(Lane),
+    Shared(LinkLane),
 }
 
 /// The part of a response that is being read.
@@ -124,7 +124,7 @@ impl Link {
         let moved_at = self.moved_at;
         let lane = match self.way {
             Way::Shared(lane) => lane,
-            Way::Network(..) | Way::Process(..) => Lane::new(self),
+            Way::Network(..) | Way::Process(..) => LinkLane::new(self),
         };
         [lane.another(), lane].map(|lane| Link { moved_at, ..Link::new(Way::Shared(lane)) })
     }

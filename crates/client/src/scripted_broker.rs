@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use transport::dialer::Dialed;
 use transport::messages::api_versions_response::ApiVersion;
-use transport::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
+use transport::messages::metadata_response::{
+    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
+};
 use transport::messages::{ApiVersionsResponse, MetadataResponse};
 use transport::wire::text;
 
@@ -94,5 +96,6 @@ fn metadata() -> MetadataResponse {
     let topic = MetadataResponseTopic::default()
         .with_name(Some(TopicName(text("t"))))
         .with_partitions(vec![partition]);
-    MetadataResponse::default().with_topics(vec![topic])
+    let broker = MetadataResponseBroker::default().with_node_id(BrokerId(1));
+    MetadataResponse::default().with_brokers(vec![broker]).with_topics(vec![topic])
 }
