@@ -135,10 +135,36 @@ impl ClusterClient {
         partitions: &[(NamedPartition, i32)],
         group: &str,
     ) -> Result<bool, ClientError> {
-        let fields = BTreeMap::from_iter([(tagged::IN_FLIGHT, Bytes::copy_from_slice(group.as_bytes()))]);
-        let found = self.send_to_leaders(partitions, OffsetAt::Start, &move |_| fields.clone()).await?;
-        let mut fields = found.iter().filter_map(|(_, it)| it.unknown_tagged_fields.get(&tagged::IN_FLIGHT));
-        Ok(fields.any(|field| tagged::decode_numbers(field).nth(1) == Some(1)))
+        let readers = partitions.iter().map(|partition| (partition.clone(), vec![group])).collect();
+        Ok(!self.served_through_sqs(readers).await?.is_empty())
+    }
+
+    /// Each topic with each group that has SQS workers in it. `readers` has the groups of each partition and its leader.
+    pub async fn served_through_sqs(
+        &mut self,
+        mut readers: BTreeMap<(NamedPartition, i32), Vec<&str>>,
+    ) -> Result<BTreeSet<(String, String)>, ClientError> {
+        let mut served = BTreeSet::new();
+        // A request can name one group for each partition.
+        loop {
+            readers.retain(|_, groups| !groups.is_empty());
+            let partitions = Vec::from_iter(readers.keys().cloned());
+            let asked = BTreeMap::from_iter(
+                readers.iter_mut().filter_map(|((place, _), groups)| Some((place, groups.pop()?))),
+            );
+            if asked.is_empty() {
+                return Ok(served);
+            }
+            let fields = |place: &NamedPartition| {
+                BTreeMap::from([(tagged::IN_FLIGHT, Bytes::copy_from_slice(asked[place].as_bytes()))])
+            };
+            for (place, found) in self.send_to_leaders(&partitions, OffsetAt::Start, &fields).await? {
+                let field = found.unknown_tagged_fields.get(&tagged::IN_FLIGHT);
+                if field.is_some_and(|field| tagged::decode_numbers(field).nth(1) == Some(1)) {
+                    served.extend(asked.get(&place).map(|group| (place.0.clone(), group.to_string())));
+                }
+            }
+        }
     }
 
     /// The deduplication ids that the leader of a FIFO queue remembers, and the duplicates that its broker has dropped.

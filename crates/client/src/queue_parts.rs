@@ -198,12 +198,14 @@ impl QueueRemoval {
         is_ignored: impl Fn(&str) -> bool,
     ) -> Result<BTreeMap<String, String>, ClientError> {
         let own = [self.group.name.clone(), redrive_group_name(&self.group.name)];
+        let mut others = cluster.groups().await?;
+        others.retain(|listed| !own.contains(&listed.group) && !is_ignored(&listed.group));
         let mut readers = BTreeMap::new();
-        for listed in cluster.groups().await? {
-            if !own.contains(&listed.group) && !is_ignored(&listed.group) {
-                let topics = topics_read_by(cluster, &listed.group, listed.is_share()).await?;
-                readers.extend(topics.into_iter().flatten().map(|topic| (topic, listed.group.clone())));
-            }
+        for (group, topics) in
+            topics_read_by(cluster, others.iter().map(|it| (it.group.clone(), it.is_share())).collect())
+                .await?
+        {
+            readers.extend(topics.into_iter().map(|topic| (topic, group.clone())));
         }
         for part in self.dead_letters.iter_mut().filter(|part| part.other_use.is_none()) {
             part.other_use = readers.get(&part.name).map(|group| format!("group {group} reads it"));
@@ -266,30 +268,38 @@ async fn use_beyond(
     queue: &str,
 ) -> Result<Option<String>, ClientError> {
     let is_share_group = cluster.share_group(group).await?.is_some();
-    Ok(match topics_read_by(cluster, group, is_share_group).await? {
+    Ok(match topics_read_by(cluster, vec![(group.to_owned(), is_share_group)]).await?.remove(group) {
         Some(_) if !is_share_group => Some("it is not a share group".into()),
         topics => topics.into_iter().flatten().find(|it| it != queue).map(|it| format!("it also reads {it}")),
     })
 }
 
-/// The topics in which a group has offsets or assignments. `None` if it does not exist.
+/// The topics in which each group has offsets or assignments. Omits those that do not exist. `groups` says of each
+/// whether it is a share group.
 async fn topics_read_by(
     cluster: &mut ClusterClient,
-    group: &str,
-    is_share_group: bool,
-) -> Result<Option<BTreeSet<String>>, ClientError> {
-    let partitions = if is_share_group {
-        cluster.shared_offsets(group).await.map(|offsets| Vec::from_iter(offsets.into_keys()))
-    } else {
-        cluster.group(group).await.map(|found| {
+    groups: Vec<(String, bool)>,
+) -> Result<BTreeMap<String, BTreeSet<String>>, ClientError> {
+    let of_kind =
+        |is_share| Vec::from_iter(groups.iter().filter(|it| it.1 == is_share).map(|it| it.0.clone()));
+    let mut partitions = BTreeMap::new();
+    for (group, offsets) in cluster.shared_offsets_of(&of_kind(true)).await {
+        partitions.insert(group, offsets.map(|offsets| Vec::from_iter(offsets.into_keys())));
+    }
+    for (group, described) in cluster.describe_groups(&of_kind(false)).await {
+        let read = described.map(|found| {
             let assigned = found.members.into_iter().flat_map(|member| member.partitions);
             found.committed.into_keys().chain(assigned).collect()
-        })
-    };
-    match partitions {
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(None),
-        partitions => Ok(Some(partitions?.into_iter().map(|(topic, _)| topic).collect())),
+        });
+        partitions.insert(group, read);
     }
+    partitions.retain(|_, read| {
+        read.as_ref().err().and_then(ClientError::code) != Some(ErrorCode::GroupIdNotFound)
+    });
+    partitions
+        .into_iter()
+        .map(|(group, read)| Ok((group, read?.into_iter().map(|(topic, _)| topic).collect())))
+        .collect()
 }
 
 #[cfg(test)]

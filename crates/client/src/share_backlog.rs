@@ -1,6 +1,7 @@
 //! The state of a source's share groups beyond their start offsets.
 
 use super::cluster::ClusterClient;
+use super::coordinators::{GroupOutcomes, check};
 use super::groups::{id, subject};
 use super::{ClientError, OffsetAt, SourceTopic};
 use bytes::Bytes;
@@ -8,7 +9,9 @@ use common::types::{ErrorCode, NamedPartition, Offset, PortableProgress};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use transport::messages::DescribeShareGroupOffsetsRequest;
+use transport::messages::GroupId;
 use transport::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use transport::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponseGroup as DescribedGroup;
 use transport::messages::describe_share_group_offsets_response::DescribeShareGroupOffsetsResponsePartition as DescribedPartition;
 use transport::wire::tagged::{SHARE_COUNTS, SHARE_GIVEN_UP, SHARE_PROGRESS, SHARE_RETAINED, decode_numbers};
 
@@ -65,6 +68,28 @@ impl ClusterClient {
             found.insert(place, ShareBacklog::of(it.start_offset, it.lag, *start..*end, &counts(&it)));
         }
         Ok(found)
+    }
+
+    /// The dead-lettered records of each share group that a redrive would return. Kafka reports none.
+    pub async fn given_up_counts(&mut self, groups: &[String]) -> GroupOutcomes<i64> {
+        let request = |names: Vec<GroupId>| {
+            let asked = DescribeShareGroupOffsetsRequestGroup::default().with_topics(None);
+            let asked = asked.with_unknown_tagged_field(SHARE_COUNTS, Bytes::new());
+            let groups = names.into_iter().map(|name| asked.clone().with_group_id(name));
+            DescribeShareGroupOffsetsRequest::default().with_groups(groups.collect())
+        };
+        self.at_coordinators(groups, async |client, groups| {
+            let counted = client.ask_coordinators(groups, i16::MAX, request, |response, _| {
+                let count = |group: &DescribedGroup| {
+                    check(&group.group_id, group.error_code, &group.error_message)?;
+                    let partitions = group.topics.iter().flat_map(|topic| &topic.partitions);
+                    Ok(partitions.filter_map(|it| counts(it).get(2).copied()).sum())
+                };
+                response.groups.iter().map(|group| (group.group_id.clone(), count(group))).collect()
+            });
+            counted.await
+        })
+        .await
     }
 
     /// The records that a share group has given up, as values of `SHARE_GIVEN_UP`. Omits the partitions for which the

@@ -67,6 +67,27 @@ pub async fn create(
     outcomes.finish("created")
 }
 
+/// The settings that each topic would have if it were created. They are empty if the user may not describe them.
+pub async fn planned_settings(
+    cluster: &mut ClusterClient,
+    topics: Vec<CreatableTopic>,
+) -> Result<BTreeMap<String, BTreeMap<String, String>>, ClientError> {
+    if topics.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let request = CreateTopicsRequest::default().with_topics(topics).with_timeout_ms(TIMEOUT_MS);
+    let response = cluster.call(Destination::Controller, i16::MAX, &request.with_validate_only(true)).await?;
+    let planned = response.topics.into_iter().map(|topic| {
+        let values = topic
+            .configs
+            .into_iter()
+            .flatten()
+            .filter_map(|it| Some((it.name.to_string(), it.value?.to_string())));
+        (topic.name.to_string(), values.collect())
+    });
+    Ok(planned.collect())
+}
+
 /// Returns each topic's name with its outcome.
 pub async fn create_each(
     cluster: &mut ClusterClient,

@@ -7,7 +7,7 @@ use crate::terminal::layout::UNLIMITED;
 use crate::terminal::output::{Table, tell};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
-use client::{ClusterClient, ConfigOwner, Destination};
+use client::{ClientError, ClusterClient, ConfigOwner, Destination};
 use common::seam::Clock;
 use regex::Regex;
 use std::fmt::Display;
@@ -20,6 +20,9 @@ use storage::compress::{Codec, Compression, compress};
 use storage::disk::FILE_MODE;
 use tar::{Builder, Header};
 use transport::wire::tagged;
+
+/// The settings of a topic take about 10 kB.
+const TOPICS_PER_REQUEST: usize = 1000;
 
 /// The folder in the archive.
 const FOLDER: &str = "drave-debug";
@@ -102,9 +105,16 @@ impl Bundle {
             self.missing.push(format!("topics.txt: {problem}"));
         }
         self.add_table("topics.txt", described.map(|(table, _)| table))?;
-        for name in names {
-            let settings = settings::show(cluster, ConfigOwner::Topic, name.clone(), false).await;
-            self.add_table(&format!("topics/{name}.txt"), settings)?;
+        for page in names.chunks(TOPICS_PER_REQUEST) {
+            let failed =
+                |error: ClientError| page.iter().map(|name| (name.clone(), Err(error.clone()))).collect();
+            for (name, configs) in cluster.each_config(ConfigOwner::Topic, page).await.unwrap_or_else(failed)
+            {
+                self.add_table(
+                    &format!("topics/{name}.txt"),
+                    configs.map(|it| settings::table_of(it, false)),
+                )?;
+            }
         }
         Ok(())
     }

@@ -115,16 +115,20 @@ pub async fn show(
     name: String,
     all: bool,
 ) -> Result<Table, ClientError> {
+    let described = cluster.configs(owner, &[name]).await?;
+    Ok(table_of(described.into_iter().flat_map(|(_, configs)| configs).collect(), all))
+}
+
+/// Without `all`, it omits the defaults.
+pub fn table_of(configs: Vec<DescribedConfig>, all: bool) -> Table {
     let mut table = Table::new(&["setting", "value", "source"]);
-    for (_, configs) in cluster.configs(owner, &[name]).await? {
-        let values = configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)));
-        let policy = TopicPolicy::of_values(&values.collect());
-        for config in configs.into_iter().filter(|config| all || !config.source.is_default()) {
-            if let Some(why) = policy.why_ignored(&config.name) {
-                table.add_heading(format!("{}: {why}", config.name));
-            }
-            table.push([config.name.into(), config.value.into(), config.source.name().into()]);
+    let values = configs.iter().filter_map(|config| Some((config.name.clone(), config.value.clone()?)));
+    let policy = TopicPolicy::of_values(&values.collect());
+    for config in configs.into_iter().filter(|config| all || !config.source.is_default()) {
+        if let Some(why) = policy.why_ignored(&config.name) {
+            table.add_heading(format!("{}: {why}", config.name));
         }
+        table.push([config.name.into(), config.value.into(), config.source.name().into()]);
     }
-    Ok(table)
+    table
 }

@@ -1,7 +1,6 @@
 //! `drave group delete`
 
-use super::seek::warn_of_sqs_workers;
-use crate::operations::groups::given_up::awaiting_redrive;
+use super::seek::sqs_warning;
 use crate::operations::groups::leaders_of;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
@@ -12,10 +11,13 @@ use common::types::counted;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The progress that is lost with a group.
+#[derive(Default)]
 struct GroupProgress {
-    is_shared: bool,
     partitions: usize,
     unread: i64,
+    has_sqs_workers: bool,
+    /// Those that a redrive would return.
+    dead_letters: i64,
 }
 
 pub(super) async fn delete(
@@ -27,7 +29,7 @@ pub(super) async fn delete(
     let mut progress = progress_of(cluster, groups).await;
     for group in groups {
         match progress.remove(group) {
-            Some(Ok(progress)) => plan(cluster, screen, group, progress).await?,
+            Some(Ok(progress)) => plan(screen, group, &progress)?,
             Some(Err(error)) if error.is_outage() || error.is_transient() => {
                 screen.warn(format!("warning: the progress of group {group} is unknown: {error}"))?;
             }
@@ -43,23 +45,15 @@ pub(super) async fn delete(
     Ok(outcomes.finish("deleted").map(drop)?)
 }
 
-async fn plan(
-    cluster: &mut ClusterClient,
-    screen: &mut Screen,
-    group: &str,
-    GroupProgress { is_shared, partitions, unread }: GroupProgress,
-) -> Result<(), CommandError> {
-    screen.tell(format!(
-        "{group}: offsets in {}, {}",
-        counted(partitions, "partition"),
-        counted(unread, "unread record")
-    ))?;
-    if !is_shared {
-        return Ok(());
+fn plan(screen: &mut Screen, group: &str, progress: &GroupProgress) -> Result<(), CommandError> {
+    let (partitions, unread) =
+        (counted(progress.partitions, "partition"), counted(progress.unread, "unread record"));
+    screen.tell(format!("{group}: offsets in {partitions}, {unread}"))?;
+    if progress.has_sqs_workers {
+        screen.warn(sqs_warning(group))?;
     }
-    warn_of_sqs_workers(cluster, screen, group).await?;
-    if let count @ 1.. = awaiting_redrive(cluster, group).await {
-        let letters = counted(count, "dead letter");
+    if progress.dead_letters > 0 {
+        let letters = counted(progress.dead_letters, "dead letter");
         screen.warn(format!("warning: {letters} of group {group} can no longer be redriven afterwards"))?;
     }
     Ok(())
@@ -74,14 +68,7 @@ async fn progress_of(cluster: &mut ClusterClient, groups: &[String]) -> GroupOut
             Err(error) => _ = progress.insert(group, Err(error)),
         }
     }
-    for (group, offsets) in cluster.shared_offsets_of(&shared).await {
-        let of_offsets = offsets.map(|offsets| GroupProgress {
-            is_shared: true,
-            partitions: offsets.len(),
-            unread: offsets.values().filter_map(|it| it.lag).sum(),
-        });
-        progress.insert(group, of_offsets);
-    }
+    progress.extend(shared_progress_of(cluster, &shared).await);
     let described = cluster.describe_groups(&others).await;
     let ends = end_offsets(cluster, &described.values().flatten().flat_map(partitions).collect()).await;
     for (group, found) in described {
@@ -89,11 +76,45 @@ async fn progress_of(cluster: &mut ClusterClient, groups: &[String]) -> GroupOut
             let ends = ends.as_ref().map_err(ClientError::clone)?;
             let lags =
                 found.committed.iter().filter_map(|(place, offset)| Some((ends.get(place)? - offset).max(0)));
-            Ok(GroupProgress { is_shared: false, partitions: partitions(&found).len(), unread: lags.sum() })
+            Ok(GroupProgress {
+                partitions: partitions(&found).len(),
+                unread: lags.sum(),
+                ..GroupProgress::default()
+            })
         });
         progress.insert(group, of_group);
     }
     progress
+}
+
+async fn shared_progress_of(cluster: &mut ClusterClient, groups: &[String]) -> GroupOutcomes<GroupProgress> {
+    if groups.is_empty() {
+        return GroupOutcomes::new();
+    }
+    let offsets = cluster.shared_offsets_of(groups).await;
+    let mut readers = BTreeMap::<&NamedPartition, Vec<&str>>::new();
+    for (group, offsets) in &offsets {
+        offsets
+            .iter()
+            .flat_map(BTreeMap::keys)
+            .for_each(|place| readers.entry(place).or_default().push(group));
+    }
+    let leaders = leaders_of(cluster, &readers.keys().copied().collect()).await.unwrap_or_default();
+    let readers =
+        leaders.into_iter().map(|led| (readers[&led.0].clone(), led)).map(|(groups, led)| (led, groups));
+    let served = cluster.served_through_sqs(readers.collect()).await.unwrap_or_default();
+    let served = BTreeSet::from_iter(served.into_iter().map(|(_, group)| group));
+    let mut given_up = cluster.given_up_counts(groups).await;
+    let progress = offsets.into_iter().map(|(group, offsets)| {
+        let progress = offsets.map(|offsets| GroupProgress {
+            partitions: offsets.len(),
+            unread: offsets.values().filter_map(|it| it.lag).sum(),
+            has_sqs_workers: served.contains(&group),
+            dead_letters: given_up.remove(&group).and_then(Result::ok).unwrap_or(0),
+        });
+        (group, progress)
+    });
+    progress.collect()
 }
 
 /// The partitions that the group has read, or that are assigned to a member.

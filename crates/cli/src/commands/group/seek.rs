@@ -60,9 +60,15 @@ pub(crate) async fn warn_of_sqs_workers(
     let offsets = cluster.shared_offsets(group).await.unwrap_or_default();
     let leaders = leaders_of(cluster, &offsets.keys().collect()).await.unwrap_or_default();
     if cluster.has_sqs_workers(&leaders, group).await.unwrap_or(false) {
-        screen.warn(format!("warning: group {group} has SQS workers, whose hidden and deleted messages can return: stop them first"))?;
+        screen.warn(sqs_warning(group))?;
     }
     Ok(())
+}
+
+pub(super) fn sqs_warning(group: &str) -> String {
+    format!(
+        "warning: group {group} has SQS workers, whose hidden and deleted messages can return: stop them first"
+    )
 }
 
 /// Says that a group does not exist, and names a similar one.

@@ -21,12 +21,13 @@ use crate::terminal::output::{Table, bytes, tell};
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::confirm;
 use clap::Args;
-use client::topics::create_each;
-use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, NamedPartition, OffsetAt};
+use client::topics::{create_each, planned_settings};
+use client::{ClientError, ClusterClient, ClusterTopic, NamedPartition, OffsetAt};
 use common::types::counted;
 use compare::{ComparedPartition, Comparison, MissingRecords, compare};
 use copy::{DirectoryCopy, PartitionCopy};
 use futures_util::future::{join, try_join};
+use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use not_copied::NotCopied;
 use partition_files::PartitionFiles;
 use settings::SettingsByTopic;
@@ -221,6 +222,7 @@ impl<'a> Import<'a> {
                 Some(_) => {}
             }
         }
+        self.raise_limits(&mut wanted, missing).await?;
         let mut created = vec![];
         for (topic, outcome) in create_each(&mut self.cluster, wanted).await? {
             match outcome {
@@ -228,38 +230,30 @@ impl<'a> Import<'a> {
                 refused => outcomes.push((topic, refused)),
             }
         }
-        outcomes.extend(self.raise_limits(&created, missing).await?);
         for (topic, outcome) in outcomes {
             match outcome {
                 Err(why @ ClientError::Refused { .. }) => self.leave_out(&topic, missing, why),
                 outcome => outcome?,
             }
         }
-        created.retain(|topic| !self.files_of(topic, missing).is_empty());
         created.sort();
         Ok(created)
     }
 
-    /// Lets new topics accept their records. Returns the outcome for each.
+    /// Adds the settings with which new topics accept their records. A repeated import changes no existing topic.
     async fn raise_limits(
         &mut self,
-        topics: &[String],
+        wanted: &mut [CreatableTopic],
         missing: &BTreeMap<NamedPartition, MissingRecords>,
-    ) -> Result<Vec<(String, Result<(), ClientError>)>, ClientError> {
-        let mut outcomes = vec![];
-        for (topic, settings) in settings::describe_new(&mut self.cluster, topics).await? {
-            let raised = async {
-                let needed = settings::needed(&settings?, &self.files_of(&topic, missing));
-                let needed = Vec::from_iter(needed.into_iter().map(|(key, value)| (key.to_owned(), value)));
-                if needed.is_empty() {
-                    return Ok(());
-                }
-                self.cluster.set_configs(ConfigOwner::Topic, &topic, &needed, &[]).await
-            };
-            let outcome = raised.await;
-            outcomes.push((topic, outcome));
+    ) -> Result<(), ClientError> {
+        let planned = planned_settings(&mut self.cluster, wanted.to_vec()).await?;
+        for topic in wanted {
+            let Some(settings) = planned.get(topic.name.as_str()) else { continue };
+            let needed = settings::needed(settings, &self.files_of(&topic.name, missing));
+            let needed = Vec::from_iter(needed.into_iter().map(|(key, value)| (key.to_owned(), value)));
+            topic.configs.extend(creatable(&topic.name, None, None, &needed).configs);
         }
-        Ok(outcomes)
+        Ok(())
     }
 
     /// Leaves out the partitions whose leader is unknown.
@@ -271,7 +265,7 @@ impl<'a> Import<'a> {
         names.dedup();
         let (mut for_settings, mut for_id) = (self.cluster.lane(), self.cluster.lane());
         let (settings, found) = join(
-            settings::describe(&mut for_settings, &names),
+            settings::describe_new(&mut for_settings, &names),
             try_join(self.cluster.each_topic(&names), for_id.new_producer()),
         )
         .await;
@@ -332,7 +326,7 @@ fn report_retention(created: &[String]) -> Result<(), CommandError> {
     if let Some(first) = created.first() {
         tell(&format!(
             "new topics retain all records (retention.ms=-1): {}\n  to apply the cluster's default \
-             retention: drave topic set {first} --reset retention.ms --reset retention.bytes",
+             retention, run for each: drave topic set {first} --reset retention.ms --reset retention.bytes",
             created.join(", ")
         ))?;
     }

@@ -1,9 +1,9 @@
 //! The workers, the lag and the delayed jobs of queues.
 
-use client::{ClientError, ClusterClient};
+use client::{ClientError, ClusterClient, ClusterTopic};
 use common::types::ErrorCode::{GroupAuthorizationFailed, TopicAuthorizationFailed};
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -26,30 +26,36 @@ pub(super) struct GroupInQueue {
 }
 
 impl GroupInQueue {
-    /// `None` for a consumer group, and for a group that the user may not describe.
+    /// By queue and group. Omits consumer groups, and those that the user may not describe.
     pub async fn read(
         cluster: &mut ClusterClient,
         activity: &QueueActivity,
-        queue: &str,
-        group: &str,
-    ) -> Result<Option<GroupInQueue>, ClientError> {
-        let shared = match cluster.optional().share_group(group).await {
-            Err(error)
-                if matches!(error.code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) =>
-            {
-                None
+        listed: &[(String, String)],
+    ) -> Result<BTreeMap<(String, String), GroupInQueue>, ClientError> {
+        let names = Vec::from_iter(BTreeSet::from_iter(listed.iter().map(|(_, group)| group.clone())));
+        let mut members = BTreeMap::new();
+        for (group, described) in cluster.optional().describe_share_groups(&names).await {
+            match described {
+                Err(error)
+                    if matches!(error.code(), Some(GroupAuthorizationFailed | TopicAuthorizationFailed)) => {}
+                found => members.extend(found?.map(|shared| (group, shared.members.len() as u64))),
             }
-            found => found?,
-        };
-        let Some(shared) = shared else { return Ok(None) };
-        let offsets = cluster.shared_offsets(group).await?;
-        let lags =
-            offsets.iter().filter(|(place, _)| place.0 == queue).filter_map(|(_, offsets)| offsets.lag);
-        Ok(Some(GroupInQueue {
-            members: shared.members.len() as u64,
-            sqs_workers: activity.sqs_workers(cluster, queue, group).await,
-            lag: lags.reduce(i64::saturating_add),
-        }))
+        }
+        let offsets = cluster.shared_offsets_of(&Vec::from_iter(members.keys().cloned())).await;
+        let shared = Vec::from_iter(listed.iter().filter(|(_, group)| members.contains_key(group)));
+        let served = timeout(RESPONSE_TIME, served_through_sqs(cluster, &shared)).await;
+        let (served, mut states) = (served.ok().and_then(Result::ok).unwrap_or_default(), BTreeMap::new());
+        for pair @ (queue, group) in shared {
+            let offsets = offsets[group].as_ref().map_err(ClientError::clone)?;
+            let lags =
+                offsets.range((queue.clone(), 0)..(queue.clone(), i32::MAX)).filter_map(|(_, it)| it.lag);
+            // Workers that connect for each request count as one.
+            let connections = activity.sqs_connections.get(pair).copied().unwrap_or_default().max(1);
+            let sqs_workers = if served.contains(pair) { connections } else { 0 };
+            let lag = lags.reduce(i64::saturating_add);
+            states.insert(pair.clone(), GroupInQueue { members: members[group], sqs_workers, lag });
+        }
+        Ok(states)
     }
 }
 
@@ -72,21 +78,17 @@ impl QueueActivity {
         }
         activity
     }
-
-    /// The SQS workers of a share group in a queue. Workers that connect for each request count as one.
-    async fn sqs_workers(&self, cluster: &mut ClusterClient, queue: &str, group: &str) -> u64 {
-        let is_served = timeout(RESPONSE_TIME, has_sqs_workers(cluster, queue, group)).await;
-        if !matches!(is_served, Ok(Ok(true))) {
-            return 0;
-        }
-        let connections = self.sqs_connections.get(&(queue.to_owned(), group.to_owned()));
-        connections.copied().unwrap_or_default().max(1)
-    }
 }
 
-async fn has_sqs_workers(cluster: &mut ClusterClient, queue: &str, group: &str) -> Result<bool, ClientError> {
-    let found = cluster.topics(&[queue.to_owned()]).await?;
-    cluster
-        .has_sqs_workers(&Vec::from_iter(found.iter().flat_map(|topic| topic.known_leaders())), group)
-        .await
+/// The pairs of a queue and a group that have SQS workers.
+async fn served_through_sqs(
+    cluster: &mut ClusterClient,
+    listed: &[&(String, String)],
+) -> Result<BTreeSet<(String, String)>, ClientError> {
+    let mut groups = BTreeMap::<String, Vec<&str>>::new();
+    listed.iter().for_each(|(queue, group)| groups.entry(queue.clone()).or_default().push(group));
+    let queues = cluster.each_topic(&Vec::from_iter(groups.keys().cloned())).await?;
+    let leaders = queues.iter().flatten().flat_map(ClusterTopic::known_leaders);
+    let readers = leaders.map(|led| (groups[&led.0.0].clone(), led)).map(|(groups, led)| (led, groups));
+    cluster.served_through_sqs(readers.collect()).await
 }

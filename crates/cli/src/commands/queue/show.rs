@@ -147,7 +147,8 @@ async fn group_row(
     group: &str,
 ) -> Result<PartRow, CommandError> {
     let mut row = PartRow { kind: PartKind::Group, name: group.to_owned(), jobs: None, details: vec![] };
-    let Some(state) = GroupInQueue::read(cluster, activity, queue, group).await? else {
+    let states = GroupInQueue::read(cluster, activity, &[(queue.to_owned(), group.to_owned())]).await?;
+    let Some(state) = states.into_values().next() else {
         row.details.push("see drave group show".into());
         return Ok(row);
     };
