@@ -21,6 +21,7 @@ use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClusterClient, ClusterTopic};
 use config::{QUEUE_GROUPS, TopicSetting};
+use futures_util::future::try_join;
 use settings::{SourceSettings, TargetCheck};
 use std::sync::Arc;
 use storage::compress::Codec;
@@ -99,11 +100,12 @@ impl CopyArgs {
             // Fails for the partition without a leader.
             found.iter().try_for_each(|topic| topic.leaders().map(drop))?;
         }
-        let role = if self.raw { ScheduleRole::None } else { schedule_role(cluster, &sources).await? };
+        let mut lane = cluster.lane();
+        let role = schedule_role(cluster, if self.raw { &[] } else { &sources });
+        let (role, settings) = try_join(role, SourceSettings::of(&mut lane, &self.topic)).await?;
         let is_schedule = role != ScheduleRole::None;
         let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
         self.selection().check_positions(cluster).await?;
-        let settings = SourceSettings::of(cluster, &self.topic).await?;
         self.confirm_skipped_jobs(&settings.limits())?;
         for source in &found {
             settings.create_target(&mut target, source, &self.to, is_same_cluster, &configs).await?;

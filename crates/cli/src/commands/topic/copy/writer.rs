@@ -12,6 +12,7 @@ use client::{
 };
 use common::timing::max_encoded_size;
 use common::types::counted;
+use futures_util::future::try_join3;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::pin::pin;
@@ -50,13 +51,13 @@ impl TopicWriter {
         source_partitions: usize,
         codec: Codec,
     ) -> Result<TopicWriter, ClientError> {
+        let (mut for_limits, mut for_id) = (cluster.lane(), cluster.lane());
         let found = cluster.retry_for_new_topic(async |client| {
             let topics = client.topics(std::slice::from_ref(target)).await?;
             Ok((topics[0].leaders()?, TopicIdentity::of(&topics)))
         });
-        let (partitions, identity) = found.await?;
-        let producer = cluster.new_producer().await?;
-        let limits = TopicLimits::of(&mut cluster, target).await?;
+        let ((partitions, identity), limits, producer) =
+            try_join3(found, TopicLimits::of(&mut for_limits, target), for_id.new_producer()).await?;
         let options = WriterOptions { codec, batch_bytes: limits.batch_budget(), ..WriterOptions::default() };
         let mut batches = BatchWriter::new(options);
         for (place, leader) in &partitions {
