@@ -44,7 +44,7 @@ pub fn run(options: &Options) -> Result<()> {
             !bed.works.iter().any(is_shared),
             bed.has_zones,
             (bed.has_tls, bed.has_sasl_ssl),
-            bed.has_share_groups,
+            (bed.has_share_groups, bed.has_authorizer),
             bed.nodes,
         )
     });

@@ -1,15 +1,18 @@
 //! Groups with one member each, which only send heartbeats.
 
 use super::many::{Client, on_this_thread};
-use super::wire::{accepted, decode, frame};
+use super::wire::{Wire, accepted, decode, frame, name};
 use crate::measure::cpu_of;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     FindCoordinatorRequest, FindCoordinatorResponse, GroupId, HeartbeatRequest, HeartbeatResponse,
-    JoinGroupRequest, JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
+    JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, SyncGroupRequest, SyncGroupResponse,
 };
 use std::time::{Duration, Instant};
 use transport::wire::text;
@@ -22,6 +25,7 @@ const FIND_COORDINATOR_VERSION: i16 = 3;
 const JOIN_VERSION: i16 = 5;
 const SYNC_VERSION: i16 = 3;
 const HEARTBEAT_VERSION: i16 = 3;
+pub const COMMIT_VERSION: i16 = 9;
 /// Errors during a coordinator's start, and the one that assigns a member id.
 const RETRIABLE: [i16; 4] = [14, 15, 16, 79];
 
@@ -68,6 +72,29 @@ pub async fn await_coordinator(address: &str) -> Result<()> {
         }
         ensure!(Instant::now() < deadline, "no coordinator after {TIMEOUT:?}");
         tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// A commit of a group without members, for so many partitions of each topic.
+pub fn commit_request(group: &str, topics: &[impl AsRef<str>], partitions: i32) -> OffsetCommitRequest {
+    let partition = |index| OffsetCommitRequestPartition::default().with_partition_index(index);
+    let topics = topics.iter().map(|topic| {
+        let partitions = (0..partitions).map(partition).collect();
+        OffsetCommitRequestTopic::default().with_name(name(topic.as_ref())).with_partitions(partitions)
+    });
+    OffsetCommitRequest::default().with_group_id(GroupId(text(group))).with_topics(topics.collect())
+}
+
+/// Lets a group commit the start of a topic's first partition.
+pub fn commit(wire: &mut Wire, group: &str, topic: &str) -> Result<()> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let code =
+            wire.ask(COMMIT_VERSION, &commit_request(group, &[topic], 1))?.topics[0].partitions[0].error_code;
+        if !RETRIABLE.contains(&code) || Instant::now() > deadline {
+            return accepted(code, "a commit");
+        }
+        std::thread::sleep(RETRY_INTERVAL);
     }
 }
 

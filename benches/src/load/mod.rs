@@ -13,6 +13,7 @@ pub mod open;
 pub mod retrying;
 pub mod sasl;
 pub mod share;
+pub mod shell;
 pub mod spread;
 pub mod sqs;
 pub mod tls;

@@ -15,7 +15,7 @@ pub use drave::Build;
 pub use kafka::{home as kafka_home, java_version};
 pub use network::{Zones, isolate_ports};
 pub use object_store::{Minio, StoreProxy, read_http_body};
-pub use process::{Process, on_path, said_by};
+pub use process::{Process, ending_with_us, on_path, said_by};
 pub use volume::Volume;
 
 use crate::load::wire::Wire;
@@ -37,6 +37,8 @@ const TLS_DISTANCE: u16 = 50;
 const SASL_SSL_DISTANCE: u16 = 40;
 /// Likewise for SQS.
 const SQS_DISTANCE: u16 = 30;
+/// Likewise for distant clients.
+const FAR_DISTANCE: u16 = 20;
 /// From the first port of a system to its listeners for replication between zones, and to those for HTTP.
 const REPLICATION_DISTANCE: u16 = 60;
 const HTTP_DISTANCE: u16 = 70;
@@ -120,6 +122,8 @@ pub struct Setup {
     pub has_sasl_ssl: bool,
     /// Whether the nodes reach each other through the delay of [`Zones`].
     pub has_zones: bool,
+    /// Whether brokers have another listener, which clients reach through the delay of [`Zones`].
+    pub has_far_clients: bool,
     /// Whether each node has a [`Volume`].
     pub has_slow_volumes: bool,
     /// Whether each node of Drave serves SQS and its metrics.
@@ -236,6 +240,11 @@ impl System {
     /// Bootstrap address with SASL_SSL.
     pub fn sasl_ssl_address(&self) -> String {
         other_listener(self.address(), SASL_SSL_DISTANCE)
+    }
+
+    /// Bootstrap address for distant clients.
+    pub fn far_address(&self) -> String {
+        other_listener(self.address(), FAR_DISTANCE).replace("127.0.0.1", network::FAR)
     }
 
     /// The SQS listener of the node with this id.
@@ -435,6 +444,11 @@ fn properties(dir: &Path, setup: &Setup, node: usize, port: u16) -> String {
         lines[4] += &format!(",BROKERS://{peer}:{replication},CONTROLLER://{peer}:{}", controller(node));
         lines[6] += ",BROKERS:PLAINTEXT";
         lines.push("inter.broker.listener.name=BROKERS".into());
+    }
+    if setup.has_far_clients {
+        lines[3] += &format!(",FAR://0.0.0.0:{}", client + FAR_DISTANCE);
+        lines[4] += &format!(",FAR://{}:{}", network::FAR, client + FAR_DISTANCE);
+        lines[6] += ",FAR:PLAINTEXT";
     }
     if setup.has_sqs {
         lines.push(format!("drave.sqs.listeners=127.0.0.1:{}", client + SQS_DISTANCE));

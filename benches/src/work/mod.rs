@@ -1,6 +1,7 @@
 //! The compared work and its goals.
 
 mod cold;
+mod commands;
 mod compaction;
 mod end_to_end;
 mod flush;
@@ -15,6 +16,7 @@ pub mod published;
 mod queue;
 mod read;
 mod repair;
+mod requests;
 mod sasl_ssl;
 mod saturated;
 mod scale;
@@ -128,6 +130,7 @@ impl Work {
             Run::Alone(_) if self.id.starts_with("mirror") && programs.kafka.is_none() => {
                 Some("there is no Apache Kafka")
             }
+            _ if self.row == commands::ROW => commands::lacks(self.id),
             _ if self.row == zones::ROW => Zones::lacks(),
             Run::Alone(_) if self.row == saturated::WORK.row => Volume::lacks(),
             Run::Confined(_) if Confined::to(1 << 30).is_err() => {
@@ -189,6 +192,8 @@ pub struct Bed {
     pub has_zones: bool,
     /// Whether members of share groups take part. Kafka does not adapt the replication factor of their topic.
     pub has_share_groups: bool,
+    /// Whether the brokers have an authorizer, for which the clients are super users.
+    pub has_authorizer: bool,
     /// Whether the floor takes part.
     pub floor: bool,
     /// Whether Apache Kafka takes part.
@@ -210,6 +215,7 @@ impl Bed {
         has_sasl_ssl: false,
         has_zones: false,
         has_share_groups: false,
+        has_authorizer: false,
         floor: true,
         kafka: true,
         tuning: &[],
@@ -235,6 +241,11 @@ impl Bed {
             overrides.push(("share.coordinator.state.topic.replication.factor".into(), "1".into()));
             overrides.push(("share.coordinator.state.topic.min.isr".into(), "1".into()));
         }
+        if self.has_authorizer {
+            let authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+            overrides.push(("authorizer.class.name".into(), authorizer.into()));
+            overrides.push(("super.users".into(), "User:ANONYMOUS".into()));
+        }
         Setup {
             nodes: self.nodes,
             overrides,
@@ -242,8 +253,7 @@ impl Bed {
             has_tls: self.has_tls,
             has_sasl_ssl: self.has_sasl_ssl,
             has_zones: self.has_zones,
-            has_slow_volumes: false,
-            has_sqs: false,
+            ..Setup::default()
         }
     }
 
@@ -363,6 +373,8 @@ pub const BEDS: &[Bed] = &[
     Bed { kafka: false, ..Bed::alone("The busiest thread of a transfer", threads::WORKS) },
     Bed { kafka: false, ..Bed::alone("Schema registry", schemas::WORKS) },
     Bed { kafka: false, ..Bed::alone("SQS", sqs::WORKS) },
+    commands::BED,
+    requests::BED,
 ];
 
 const THROUGHPUT: &[&str] = &["MB/s", "CPU s/GB", "p50 µs", "p99 µs"];
