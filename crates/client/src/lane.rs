@@ -111,7 +111,8 @@ impl Drop for LinkLane {
 #[cfg(test)]
 mod tests {
     use crate::scripted_broker::{ScriptedRequest, client_of};
-    use crate::{ClientError, ClusterClient, Destination};
+    use crate::{ClientError, ClusterBroker, ClusterClient, Destination};
+    use config::HostPort;
     use futures_util::future::{join, try_join};
     use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
     use std::time::Duration;
@@ -132,6 +133,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_request_behind_an_abandoned_one_is_repeated_on_another_connection() {
         let mut first = client_of(|request| numbered(request).filter(|_| request.number != 2)).await;
+        let address = HostPort { host: "this node".into(), port: 0 };
+        first.brokers.insert(1, ClusterBroker { id: 1, address, rack: None });
         let mut second = first.lane();
         assert_eq!(try_join(ask(&mut first), ask(&mut second)).await.unwrap(), (0, 1));
         let impatient = timeout(Duration::from_secs(1), ask(&mut first));

@@ -139,7 +139,7 @@ impl ClusterClient {
         Ok(!self.served_through_sqs(readers).await?.is_empty())
     }
 
-    /// Each topic with each group that has SQS workers in it. `readers` has the groups of each partition and its leader.
+    /// Each topic with each group that has SQS workers in it. `readers` has the groups of each partition.
     pub async fn served_through_sqs(
         &mut self,
         mut readers: BTreeMap<(NamedPartition, i32), Vec<&str>>,

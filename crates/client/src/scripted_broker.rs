@@ -10,9 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use transport::dialer::Dialed;
 use transport::messages::api_versions_response::ApiVersion;
-use transport::messages::metadata_response::{
-    MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
-};
+use transport::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use transport::messages::{ApiVersionsResponse, MetadataResponse};
 use transport::wire::text;
 
@@ -96,6 +94,5 @@ fn metadata() -> MetadataResponse {
     let topic = MetadataResponseTopic::default()
         .with_name(Some(TopicName(text("t"))))
         .with_partitions(vec![partition]);
-    let broker = MetadataResponseBroker::default().with_node_id(BrokerId(1));
-    MetadataResponse::default().with_brokers(vec![broker]).with_topics(vec![topic])
+    MetadataResponse::default().with_topics(vec![topic])
 }

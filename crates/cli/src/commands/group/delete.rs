@@ -16,7 +16,7 @@ struct GroupProgress {
     partitions: usize,
     unread: i64,
     has_sqs_workers: bool,
-    /// Those that a redrive would return.
+    /// The dead letters that a redrive would return.
     dead_letters: i64,
 }
 
