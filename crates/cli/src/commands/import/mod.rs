@@ -35,6 +35,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
+/// Kafka refuses a request that writes more than 10,000 records: one for each topic, setting and partition.
+const PARTITIONS_PER_REQUEST: i32 = 1000;
 const OTHER_RECORDS: &str =
     "the target partition contains different records: delete the topic, or import into another cluster";
 const DELETED_RECORDS: &str = "the target partition's oldest records have been deleted, possibly \
@@ -222,12 +224,14 @@ impl<'a> Import<'a> {
                 Some(_) => {}
             }
         }
-        self.raise_limits(&mut wanted, missing).await?;
         let mut created = vec![];
-        for (topic, outcome) in create_each(&mut self.cluster, wanted).await? {
-            match outcome {
-                Ok(()) => created.push(topic),
-                refused => outcomes.push((topic, refused)),
+        for mut page in pages(wanted) {
+            self.raise_limits(&mut page, missing).await?;
+            for (topic, outcome) in create_each(&mut self.cluster, page).await? {
+                match outcome {
+                    Ok(()) => created.push(topic),
+                    refused => outcomes.push((topic, refused)),
+                }
             }
         }
         for (topic, outcome) in outcomes {
@@ -318,6 +322,22 @@ impl<'a> Import<'a> {
     }
 }
 
+/// A topic with more than [`PARTITIONS_PER_REQUEST`] has a page of its own.
+fn pages(topics: Vec<CreatableTopic>) -> Vec<Vec<CreatableTopic>> {
+    let (mut pages, mut partitions) = (Vec::<Vec<CreatableTopic>>::new(), 0);
+    for topic in topics {
+        partitions += topic.num_partitions;
+        match pages.last_mut() {
+            Some(page) if partitions <= PARTITIONS_PER_REQUEST => page.push(topic),
+            _ => {
+                partitions = topic.num_partitions;
+                pages.push(vec![topic]);
+            }
+        }
+    }
+    pages
+}
+
 fn partitions_of(topic: &str) -> RangeInclusive<NamedPartition> {
     (topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX)
 }
@@ -331,4 +351,15 @@ fn report_retention(created: &[String]) -> Result<(), CommandError> {
         ))?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_creates_few_enough_partitions_for_a_controller() {
+        let topics = [600, 400, 1, 5000, 1].map(|count| creatable("t", Some(count), None, &[]));
+        assert_eq!(Vec::from_iter(pages(topics.into()).iter().map(Vec::len)), [2, 1, 1, 1]);
+    }
 }
