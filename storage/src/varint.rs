@@ -46,6 +46,12 @@ pub fn put_zigzag(out: &mut Vec<u8>, value: i64) {
     put_unsigned((value << 1 ^ value >> 63) as u64, |byte| out.push(byte));
 }
 
+/// The number of bytes that [`put_zigzag`] writes.
+#[inline]
+pub fn zigzag_len(value: i64) -> usize {
+    ((value << 1 ^ value >> 63) as u64 | 1).ilog2() as usize / 7 + 1
+}
+
 /// A source that removes bytes from the front of `input`.
 #[inline]
 pub fn bytes_of(input: &mut &[u8]) -> impl FnMut() -> Result<u8, VarintError> {
@@ -80,6 +86,15 @@ mod tests {
     /// `count` bytes with all bits set, then `last`.
     fn ones(count: usize, last: u8) -> Vec<u8> {
         [vec![0xff; count], vec![last]].concat()
+    }
+
+    #[test]
+    fn the_length_of_a_number_is_known_in_advance() {
+        for value in (0..63).flat_map(|bits| [1 << bits, (1 << bits) - 1]).flat_map(|it: i64| [it, !it]) {
+            let mut written = vec![];
+            put_zigzag(&mut written, value);
+            assert_eq!(zigzag_len(value), written.len(), "{value}");
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::compress::{self, CompressError, Compression};
 use crate::epochs::LeaderEpoch;
-use crate::varint::put_zigzag;
+use crate::varint::{put_zigzag, zigzag_len};
 
 /// The batch cannot be built.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -45,7 +45,6 @@ pub struct BatchBuilder {
     last_delta: i32,
     count: i32,
     records: Vec<u8>,
-    scratch: Vec<u8>,
 }
 
 impl BatchBuilder {
@@ -59,7 +58,6 @@ impl BatchBuilder {
             last_delta: -1,
             count: 0,
             records: Vec::new(),
-            scratch: Vec::new(),
         }
     }
 
@@ -96,6 +94,13 @@ impl BatchBuilder {
         self
     }
 
+    /// Makes room for records of this size, uncompressed.
+    #[must_use]
+    pub fn reserving(mut self, bytes: usize) -> Self {
+        self.records.reserve(bytes);
+        self
+    }
+
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -122,16 +127,24 @@ impl BatchBuilder {
         timestamp: i64,
         key: Option<&[u8]>,
         value: Option<&[u8]>,
-        headers: impl ExactSizeIterator<Item = Header<'a>>,
+        headers: impl ExactSizeIterator<Item = Header<'a>> + Clone,
     ) {
         let base = *self.base_timestamp.get_or_insert(timestamp);
         self.max_timestamp = self.max_timestamp.max(timestamp);
         self.last_delta = delta;
         self.count += 1;
-        let out = &mut self.scratch;
-        out.clear();
+        let age = timestamp.wrapping_sub(base);
+        let numbers = 1 + zigzag_len(age) + zigzag_len(delta.into()) + zigzag_len(headers.len() as i64);
+        let header_len = |(key, value): Header<'_>| nullable_len(Some(key)) + nullable_len(value);
+        let len = numbers
+            + nullable_len(key)
+            + nullable_len(value)
+            + headers.clone().map(header_len).sum::<usize>();
+        let out = &mut self.records;
+        out.reserve(zigzag_len(len as i64) + len);
+        put_zigzag(out, len as i64);
         out.push(0); // attributes
-        put_zigzag(out, timestamp.wrapping_sub(base));
+        put_zigzag(out, age);
         put_zigzag(out, i64::from(delta));
         put_nullable(out, key);
         put_nullable(out, value);
@@ -140,8 +153,6 @@ impl BatchBuilder {
             put_nullable(out, Some(key));
             put_nullable(out, value);
         }
-        put_zigzag(&mut self.records, self.scratch.len() as i64);
-        self.records.extend_from_slice(&self.scratch);
     }
 
     /// Builds the batch. Its base offset is 0 until it is assigned.
@@ -240,6 +251,10 @@ impl EndTxn {
         let epoch = self.coordinator_epoch.0.to_be_bytes();
         [0, 0, epoch[0], epoch[1], epoch[2], epoch[3]]
     }
+}
+
+fn nullable_len(bytes: Option<&[u8]>) -> usize {
+    bytes.map_or(1, |bytes| zigzag_len(bytes.len() as i64) + bytes.len())
 }
 
 fn put_nullable(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
