@@ -9,6 +9,7 @@ mod comparison;
 mod decimal;
 mod guid;
 mod json;
+mod json_outline;
 mod ordered_json;
 mod parsed;
 mod protobuf;

@@ -1,13 +1,12 @@
 //! Encodes JSON as Avro. Values stay text until their type is known, so that decimals keep all their digits.
 
 use super::{AvroSchema, AvroType, Definition, LogicalType};
+use crate::json_outline::{JsonOutline, OutlinedValue};
 use crate::parsed::check_numbers;
 use crate::value_types::{ValuePath, simple_name};
 use crate::{
     EncodedValue, MAX_VALUE_DEPTH, SchemaError, SchemaResult, TOO_DEEP, TypedEncoder, ValueTypes, invalid,
 };
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use storage::varint::put_zigzag;
@@ -18,8 +17,6 @@ const MIN_CHARGE: usize = 64;
 const BYTES_FORM: &str = "a string with one character for each byte";
 /// Avro promotes each of them to those after it.
 const NUMBERS: [&str; 4] = ["int", "long", "float", "double"];
-
-type Members<'a> = BTreeMap<String, &'a RawValue>;
 
 /// The origin of a JSON text.
 #[derive(Clone, Copy)]
@@ -79,11 +76,10 @@ impl AvroSchema {
         chosen: Option<usize>,
         types: Option<&ValueTypes>,
     ) -> SchemaResult<EncodedValue> {
-        let json: &RawValue =
-            serde_json::from_str(json).map_err(|error| invalid(format!("malformed JSON: {error}")))?;
-        let (json, roots) = (json.get(), self.root_types());
-        let exported =
-            types.and_then(|it| it.name.as_deref()).map(|name| self.branch(roots, name, json)).transpose()?;
+        let outline = JsonOutline::parse(json)?;
+        let (json, roots) = (outline.root(), self.root_types());
+        let exported = types.and_then(|it| it.name.as_deref());
+        let exported = exported.map(|name| self.branch(roots, name, json.text)).transpose()?;
         if let Some((exported, chosen)) = exported.zip(chosen).filter(|(exported, chosen)| exported != chosen)
         {
             let [exported, chosen] = [exported, chosen].map(|it| self.name_of(&roots[it]));
@@ -165,19 +161,22 @@ impl<'a> Encoder<'a> {
         Ok(false)
     }
 
-    fn value(&mut self, kind: &'a AvroType, json: &str, depth: usize) -> SchemaResult<()> {
-        self.read_bytes += json.len().max(MIN_CHARGE) + self.path.0.len();
+    fn value(&mut self, kind: &'a AvroType, json: OutlinedValue<'_>, depth: usize) -> SchemaResult<()> {
+        self.read_bytes += json.own_len().max(MIN_CHARGE) + self.path.0.len();
         let Some(depth) = depth.checked_sub(1).filter(|_| self.read_bytes < MAX_READ_BYTES) else {
             self.is_too_deep = true;
             return Err(invalid(TOO_DEEP));
         };
         let logical = if let AvroType::Logical(logical, _) = kind { Some(*logical) } else { None };
         let name = self.schema.name_of(kind);
+        let unfit = || expected(name, json);
         match kind.stored() {
-            AvroType::Null | AvroType::Logical(..) => parse(json, name)?,
-            AvroType::Boolean => self.out.push(parse::<bool>(json, name)?.into()),
+            AvroType::Null | AvroType::Logical(..) => {
+                (json.text == "null").then_some(()).ok_or_else(unfit)?
+            }
+            AvroType::Boolean => self.out.push(json.text.parse::<bool>().map_err(|_| unfit())?.into()),
             AvroType::Int | AvroType::Long => {
-                let number = json.parse().ok().or_else(|| logical?.to_number(parse(json, name).ok()?));
+                let number = json.text.parse().ok().or_else(|| logical?.to_number(&json.string()?));
                 let number =
                     number.filter(|it| *kind.stored() == AvroType::Long || i32::try_from(*it).is_ok());
                 put_zigzag(
@@ -188,17 +187,16 @@ impl<'a> Encoder<'a> {
             AvroType::Float => self.out.extend(float::<f32>(json, name)?.to_le_bytes()),
             AvroType::Double => self.out.extend(float::<f64>(json, name)?.to_le_bytes()),
             AvroType::Bytes => self.sized(&self.bytes(json, logical, None)?),
-            AvroType::Text => self.sized(parse::<String>(json, name)?.as_bytes()),
+            AvroType::Text => self.sized(json.string().ok_or_else(unfit)?.as_bytes()),
             AvroType::Array(kind) => {
-                let items: Vec<&RawValue> = parse(json, name)?;
-                self.block(items.iter().enumerate(), |it, (nth, item)| {
-                    it.member(&nth.to_string(), kind, item.get(), depth)
+                self.block(json.items().ok_or_else(unfit)?.into_iter().enumerate(), |it, (nth, item)| {
+                    it.member(&nth.to_string(), kind, item, depth)
                 })?;
             }
             AvroType::Map(kind) => {
-                self.block(parse::<Members<'_>>(json, name)?.iter(), |it, (key, value)| {
+                self.block(json.members().ok_or_else(unfit)?.iter(), |it, (key, value)| {
                     it.sized(key.as_bytes());
-                    it.member(key, kind, value.get(), depth).map_err(|error| error.in_field(key))
+                    it.member(key, kind, *value, depth).map_err(|error| error.in_field(key))
                 })?
             }
             AvroType::Union(branches) => self.union_once(branches, json, depth)?,
@@ -207,11 +205,17 @@ impl<'a> Encoder<'a> {
         Ok(())
     }
 
-    fn member(&mut self, name: &str, kind: &'a AvroType, json: &str, depth: usize) -> SchemaResult<()> {
+    fn member(
+        &mut self,
+        name: &str,
+        kind: &'a AvroType,
+        json: OutlinedValue<'_>,
+        depth: usize,
+    ) -> SchemaResult<()> {
         self.path.enter(name);
         let outcome = match self.exported_type() {
             Some(exported) if !matches!(kind, AvroType::Union(_)) => {
-                let found = self.schema.branch(std::slice::from_ref(kind), exported, json);
+                let found = self.schema.branch(std::slice::from_ref(kind), exported, json.text);
                 self.keeps_type(exported, found.map(drop)).map(drop)
             }
             _ => Ok(()),
@@ -226,7 +230,7 @@ impl<'a> Encoder<'a> {
         &mut self,
         branches: &'a [AvroType],
         index: usize,
-        json: &str,
+        json: OutlinedValue<'_>,
         depth: usize,
     ) -> SchemaResult<()> {
         let (len, ambiguity) = (self.out.len(), self.ambiguity);
@@ -242,22 +246,27 @@ impl<'a> Encoder<'a> {
         &mut self,
         branches: &'a [AvroType],
         index: usize,
-        json: &str,
+        json: OutlinedValue<'_>,
         depth: usize,
     ) -> SchemaResult<()> {
         self.branch(branches, index, json, depth).or_else(|error| {
-            let members = parse::<Members<'_>>(json, "").unwrap_or_default();
+            let members = json.members().unwrap_or_default();
             let inner = members.get(self.schema.name_of(&branches[index])).filter(|_| members.len() == 1);
-            self.branch(branches, index, inner.ok_or(error)?.get(), depth)
+            self.branch(branches, index, *inner.ok_or(error)?, depth)
         })
     }
 
     /// Like [`Encoder::union`], but tries the branches only once for each object or array.
-    fn union_once(&mut self, branches: &'a [AvroType], json: &str, depth: usize) -> SchemaResult<()> {
-        if !json.starts_with(['{', '[']) {
+    fn union_once(
+        &mut self,
+        branches: &'a [AvroType],
+        json: OutlinedValue<'_>,
+        depth: usize,
+    ) -> SchemaResult<()> {
+        if !json.is_container() {
             return self.union(branches, json, depth);
         }
-        let key = (branches.as_ptr().addr(), json.as_ptr().addr(), self.path.0.len());
+        let key = (branches.as_ptr().addr(), json.text.as_ptr().addr(), self.path.0.len());
         if let Some(known) = self.known_unions.get(&key) {
             let known = known.as_ref().map_err(SchemaError::clone)?;
             self.read_bytes += known.bytes.len();
@@ -280,17 +289,17 @@ impl<'a> Encoder<'a> {
 
     /// Takes the branch that an export names, or that Avro's own JSON encoding, `{"branch": value}`, selects.
     /// Otherwise it takes the first one that fits, but those that round last.
-    fn union(&mut self, branches: &'a [AvroType], json: &str, depth: usize) -> SchemaResult<()> {
+    fn union(&mut self, branches: &'a [AvroType], json: OutlinedValue<'_>, depth: usize) -> SchemaResult<()> {
         let schema = self.schema;
         // A value may have been set to null after its export.
-        if let Some(name) = self.exported_type().filter(|_| json != "null") {
-            let found = schema.branch(branches, name, json);
+        if let Some(name) = self.exported_type().filter(|_| json.text != "null") {
+            let found = schema.branch(branches, name, json.text);
             let outcome = found.and_then(|index| self.known_branch(branches, index, json, depth));
             if self.keeps_type(name, outcome)? {
                 return Ok(());
             }
         }
-        let members = parse::<Members<'_>>(json, "").unwrap_or_default();
+        let members = json.members().unwrap_or_default();
         let mut plain = Vec::from_iter((0..branches.len()).map(|nth| (nth, None)));
         let last: &[AvroType] = match self.input {
             Input::Plain => &[AvroType::Double, AvroType::Float],
@@ -301,7 +310,7 @@ impl<'a> Encoder<'a> {
         plain.sort_by_key(|(nth, _)| last.iter().position(|it| *it == branches[*nth]));
         let selected =
             branches.iter().position(|it| members.len() == 1 && members.contains_key(schema.name_of(it)));
-        let selected = selected.map(|nth| (nth, Some(members[schema.name_of(&branches[nth])].get())));
+        let selected = selected.map(|nth| (nth, Some(members[schema.name_of(&branches[nth])])));
         let at = if matches!(self.input, Input::Plain) { 0 } else { plain.len() };
         plain.splice(at..at, selected);
         let (mut candidates, mut error) = (plain.into_iter(), None);
@@ -328,7 +337,7 @@ impl<'a> Encoder<'a> {
         &mut self,
         first: &AvroType,
         other: &'a AvroType,
-        (json, members): (&str, usize),
+        (json, members): (OutlinedValue<'_>, usize),
         depth: usize,
     ) -> bool {
         let fields = |kind: &AvroType| match kind {
@@ -341,7 +350,7 @@ impl<'a> Encoder<'a> {
         let is_possible = match (self.input, other) {
             (Input::Default, _) => false,
             (Input::Plain, _) => fields(first).is_some() && fields(other) == Some(members),
-            (Input::Export(_), AvroType::Float | AvroType::Double) => json.parse::<i64>().is_err(),
+            (Input::Export(_), AvroType::Float | AvroType::Double) => json.text.parse::<i64>().is_err(),
             (Input::Export(_), _) => *other != AvroType::Bytes,
         };
         let (len, ambiguity) = (self.out.len(), self.ambiguity);
@@ -351,23 +360,32 @@ impl<'a> Encoder<'a> {
         fits
     }
 
-    fn bytes(&self, json: &str, logical: Option<LogicalType>, len: Option<usize>) -> SchemaResult<Vec<u8>> {
+    fn bytes(
+        &self,
+        json: OutlinedValue<'_>,
+        logical: Option<LogicalType>,
+        len: Option<usize>,
+    ) -> SchemaResult<Vec<u8>> {
         let fits = |bytes: &Vec<u8>| len.is_none_or(|len| bytes.len() == len);
         let plain = || plain_bytes(json).filter(fits);
-        let is_text = json.starts_with('"');
+        let is_text = json.text.starts_with('"');
         // The digits in "1.50" must not be taken for bytes.
-        let is_printable = json.is_ascii() && !json.contains('\\');
+        let is_printable = json.is_container() || json.text.is_ascii() && !json.text.contains('\\');
         let (bytes, form) = match (logical, self.input, self.exported_type()) {
             (_, Input::Default, _) if plain().is_some() => (plain(), BYTES_FORM),
             (Some(decimal @ LogicalType::Decimal { .. }), _, Some(_)) if is_text && is_printable => {
                 (None, decimal.form())
             }
             (Some(decimal @ LogicalType::Decimal { .. }), ..) if is_printable => {
-                (decimal.to_bytes(json, len), decimal.form())
+                (decimal.to_bytes(json.text, len), decimal.form())
             }
-            (Some(uuid @ LogicalType::Uuid), ..) => (uuid.to_bytes(json, len).or_else(plain), uuid.form()),
+            (Some(uuid @ LogicalType::Uuid), ..) => {
+                (uuid.to_bytes(json.text, len).or_else(plain), uuid.form())
+            }
             // Avro reads a string as its bytes in UTF-8.
-            (_, Input::Export(_), None | Some("string")) if !json.is_ascii() => (None, "bytes"),
+            (_, Input::Export(_), None | Some("string")) if is_text && !json.text.is_ascii() => {
+                (None, "bytes")
+            }
             _ => (plain(), BYTES_FORM),
         };
         bytes.filter(fits).ok_or_else(|| expected(form, json))
@@ -377,7 +395,7 @@ impl<'a> Encoder<'a> {
         &mut self,
         definition: &'a Definition,
         name: &str,
-        json: &str,
+        json: OutlinedValue<'_>,
         depth: usize,
     ) -> SchemaResult<()> {
         match definition {
@@ -386,23 +404,24 @@ impl<'a> Encoder<'a> {
                 self.out.extend(bytes);
             }
             Definition::Enum { symbols, .. } => {
-                let index = symbols.get_index_of(&parse::<String>(json, name)?);
+                let index = symbols.get_index_of(&*json.string().ok_or_else(|| expected(name, json))?);
                 put_zigzag(
                     &mut self.out,
                     index.ok_or_else(|| expected(&format!("a symbol of {name}"), json))? as i64,
                 );
             }
             Definition::Record(fields) => {
-                let members: Members<'_> = parse(json, name)?;
-                if let Some(unknown) = members.keys().find(|key| !fields.contains_key(*key)) {
+                let members = json.members().ok_or_else(|| expected(name, json))?;
+                if let Some(unknown) = members.keys().find(|key| !fields.contains_key(&***key)) {
                     return Err(invalid(format!("{name} has no such field")).in_field(unknown));
                 }
                 for (name, field) in fields {
-                    let outcome = match (members.get(name), &field.default) {
-                        (Some(json), _) => self.member(name, &field.kind, json.get(), depth),
+                    let outcome = match (members.get(name.as_str()), &field.default) {
+                        (Some(json), _) => self.member(name, &field.kind, *json, depth),
                         (None, Some(default)) => {
+                            let default = JsonOutline::parse(default)?;
                             let input = std::mem::replace(&mut self.input, Input::Default);
-                            let outcome = self.value(&field.kind, default, depth);
+                            let outcome = self.value(&field.kind, default.root(), depth);
                             self.input = input;
                             outcome
                         }
@@ -432,20 +451,18 @@ impl<'a> Encoder<'a> {
     }
 }
 
-fn plain_bytes(json: &str) -> Option<Vec<u8>> {
-    parse::<String>(json, "").ok()?.chars().map(|c| u8::try_from(c).ok()).collect()
+fn plain_bytes(json: OutlinedValue<'_>) -> Option<Vec<u8>> {
+    json.string()?.chars().map(|c| u8::try_from(c).ok()).collect()
 }
 
 /// Only infinity and NaN are strings.
-fn float<T: FromStr + Into<f64> + Copy>(json: &str, name: &str) -> SchemaResult<T> {
-    let number = json.trim_matches('"').parse::<T>().ok();
-    number.filter(|it| (*it).into().is_finite() != json.starts_with('"')).ok_or_else(|| expected(name, json))
+fn float<T: FromStr + Into<f64> + Copy>(json: OutlinedValue<'_>, name: &str) -> SchemaResult<T> {
+    let number = json.text.trim_matches('"').parse::<T>().ok();
+    number
+        .filter(|it| (*it).into().is_finite() != json.text.starts_with('"'))
+        .ok_or_else(|| expected(name, json))
 }
 
-fn parse<'a, T: Deserialize<'a>>(json: &'a str, name: &str) -> SchemaResult<T> {
-    serde_json::from_str(json).map_err(|_| expected(name, json))
-}
-
-fn expected(what: &str, json: &str) -> SchemaError {
-    invalid(format!("expected {what}, but found {json:.60}"))
+fn expected(what: &str, json: OutlinedValue<'_>) -> SchemaError {
+    invalid(format!("expected {what}, but found {:.60}", json.text))
 }

@@ -3,6 +3,7 @@
 use super::shape::Subschema;
 use super::{JsonSchema, children};
 use crate::{SchemaResult, invalid};
+use boon::{ErrorKind, ValidationError};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -38,22 +39,24 @@ impl JsonSchema {
         )))
     }
 
-    /// Lets each alternative check its constant members first. The validator would otherwise descend into the other
-    /// members for each alternative, which takes exponential time in a recursive schema.
+    /// Lets each alternative check the names and the constants of its members first. The validator would otherwise
+    /// descend into the other members for each alternative, which takes exponential time in a recursive schema.
     pub(super) fn guard_alternatives(&mut self) {
         let all = self.subschemas();
-        // A guard moves its alternative, and drafts before 7 ignore it.
         let has = |keyword: &str, parts: [&str; 2]| {
             let mut texts = all.iter().filter_map(|(it, _)| it.value[keyword].as_str());
             texts.any(|text| parts.iter().any(|part| text.contains(part)))
         };
-        if has("$ref", ALTERNATIVES) || has("$schema", ["draft-04", "draft-06"]) {
+        // A guard moves its alternative.
+        if has("$ref", ALTERNATIVES) {
             return;
         }
+        let lacks_if = has("$schema", ["draft-04", "draft-06"]);
         let mut guards = vec![];
         for (parent, at) in &all {
             for keyword in ALTERNATIVES {
-                let guarded = parent.list(keyword).iter().map(|it| guard(parent.with(it))).enumerate();
+                let guarded =
+                    parent.list(keyword).iter().map(|it| guard(parent.with(it), lacks_if)).enumerate();
                 guards.extend(
                     guarded.filter_map(|(nth, it)| {
                         Some((parent.document, format!("{at}/{keyword}/{nth}"), it?))
@@ -63,30 +66,61 @@ impl JsonSchema {
         }
         for (document, at, guard) in guards.into_iter().rev() {
             if let Some(alternative) = self.documents[document].1.pointer_mut(&at) {
-                *alternative = json!({"if": guard, "then": alternative.take(), "else": guard});
+                *alternative = if lacks_if {
+                    json!({"allOf": [guard, {"anyOf": [{"not": guard}, alternative.take()]}]})
+                } else {
+                    json!({"if": guard, "then": alternative.take(), "else": guard})
+                };
             }
         }
     }
+}
+
+/// Removes the keywords that a guard has added in a draft without `if`.
+pub(super) fn without_guards<'s, 'v>(mut error: ValidationError<'s, 'v>) -> ValidationError<'s, 'v> {
+    let is_guard = |it: &ValidationError<'_, '_>| {
+        matches!(it.kind, ErrorKind::Not) && it.schema_url.ends_with("/allOf/1/anyOf/0")
+    };
+    if error.causes.len() == 2 && is_guard(&error.causes[0]) {
+        return without_guards(error.causes.remove(1));
+    }
+    error.causes = error.causes.into_iter().map(without_guards).collect();
+    error
 }
 
 fn target(link: Subschema<'_>) -> Option<Subschema<'_>> {
     link.schema.resolve(link.document, link.value["$ref"].as_str()?)
 }
 
-/// A condition that each value of the alternative meets.
-fn guard(mut alternative: Subschema<'_>) -> Option<Value> {
+/// A condition that each value of the alternative meets. With `has_old_drafts`, another document may ignore `const`.
+fn guard(mut alternative: Subschema<'_>, has_old_drafts: bool) -> Option<Value> {
     if alternative.value.get("$ref").is_some() {
+        let document = alternative.document;
         alternative = target(alternative).filter(|it| it.value.get("$ref").is_none())?;
-    }
-    let mut constants = Map::new();
-    for (name, member) in alternative.members("properties").filter(|(_, it)| it.value.get("$ref").is_none()) {
-        if let Some((keyword, value)) =
-            ["const", "enum"].into_iter().find_map(|it| Some((it, member.value.get(it)?)))
-        {
-            constants.insert(name.clone(), json!({ keyword: value }));
+        if has_old_drafts && alternative.document != document {
+            return None;
         }
     }
-    (!constants.is_empty()).then(|| json!({"properties": constants}))
+    let mut properties = Map::new();
+    for (name, member) in alternative.members("properties") {
+        let keywords = ["const", "enum"].into_iter().filter(|_| member.value.get("$ref").is_none());
+        properties.insert(
+            name.clone(),
+            keywords.filter_map(|it| Some((it, member.value.get(it)?.clone()))).collect(),
+        );
+    }
+    if properties.is_empty() {
+        return None;
+    }
+    let keywords = alternative.value;
+    let mut guard = json!({"properties": properties});
+    if keywords["required"].is_array() {
+        guard["required"] = keywords["required"].clone();
+    }
+    if keywords["additionalProperties"] == false && keywords.get("patternProperties").is_none() {
+        guard["additionalProperties"] = false.into();
+    }
+    Some(guard)
 }
 
 /// The longest chain from `start` on. `lengths` has those that are known, by address. The validator ends cycles itself.

@@ -10,14 +10,16 @@ use crate::ordered_json::OrderedJson;
 use crate::parsed::TextForm;
 use crate::{EncodedValue, SchemaResult, TypedEncoder, invalid};
 use percent_encoding::percent_decode_str;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use shape::Subschema;
 use std::collections::BTreeMap;
 use url::Url;
 
 /// The base of relative names. Nothing is ever loaded from a URL.
 const BASE: &str = "schema:///";
+/// A schema that accepts the same values. Below `not`, the validator stops at the first error, and does not locate it.
+const VERDICT: &str = "verdict:///";
 const TYPES: [&str; 7] = ["null", "boolean", "integer", "number", "string", "array", "object"];
 /// The JSON pointer of a subschema, or a URL.
 const MAX_LOCATION_BYTES: usize = 2000;
@@ -166,12 +168,17 @@ impl JsonSchema {
             compiler.add_resource(url.as_str(), self.documents[*document].1.clone()).map_err(invalid)?;
         }
         let root = compiler.compile(BASE, &mut compiled).map_err(|error| invalid(format!("{error:#}")))?;
+        compiler.add_resource(VERDICT, json!({"not": {"not": {"$ref": BASE}}})).map_err(invalid)?;
+        let verdict = compiler.compile(VERDICT, &mut compiled).map_err(invalid)?;
         Ok(Box::new(move |json, _| {
             let value =
                 serde_json::from_str(json).map_err(|error| invalid(format!("malformed JSON: {error}")))?;
-            compiled
-                .validate(&value, root)
-                .map_err(|error| invalid(error.causes.first().unwrap_or(&error)))?;
+            if compiled.validate(&value, verdict).is_err()
+                && let Err(error) = compiled.validate(&value, root)
+            {
+                let error = effort::without_guards(error);
+                return Err(invalid(error.causes.first().unwrap_or(&error)));
+            }
             Ok(EncodedValue { content: json.trim().into(), ..EncodedValue::default() })
         }))
     }

@@ -142,6 +142,36 @@ fn a_deeply_nested_rule_is_encoded_or_called_too_deep() {
 }
 
 #[test]
+fn alternatives_that_differ_in_any_member_are_not_all_descended_into() {
+    // As large as that of `drave produce`.
+    let with_stack = std::thread::Builder::new().stack_size(64 << 20);
+    with_stack.spawn(encode_rules_in_each_draft).unwrap().join().unwrap();
+}
+
+fn encode_rules_in_each_draft() {
+    let rule =
+        |leaf: &str| (0..40).fold(leaf.to_owned(), |rule, _| format!(r#"{{"args":[{rule}],"or":"or"}}"#));
+    let forms = [
+        r#""properties":{ARGS,"or":{"enum":["NAME"]}}"#,
+        r#""properties":{ARGS},"required":["NAME"]"#,
+        r#""properties":{ARGS,"NAME":{}},"additionalProperties":false"#,
+    ];
+    for draft in ["draft-04", "draft-06", "draft-07", "draft/2020-12"] {
+        for form in forms {
+            let form = format!(r#"{{"type":"object",{form}}}"#)
+                .replace("ARGS", r##""args":{"items":{"$ref":"#"}}"##);
+            let all = ["and", "or", "not"].map(|name| form.replace("NAME", name)).join(",");
+            let schema = format!(
+                r#"{{"$schema":"http://json-schema.org/{draft}/schema#","oneOf":[{all},{{"type":"null"}}]}}"#
+            );
+            assert_eq!(encode(Json, &schema, None, &rule("null")).map(drop), Ok(()), "{schema}");
+            let why = encode(Json, &schema, None, &rule("1")).unwrap_err().to_string();
+            assert!(!why.contains("anyOf") && !why.contains("not failed"), "{why}");
+        }
+    }
+}
+
+#[test]
 fn a_long_chain_of_links_is_refused_with_its_limit() {
     let chain = |links: usize| {
         let linked = (1..links).map(|nth| format!(r##""d{nth}":{{"$ref":"#/$defs/d{}"}},"##, nth + 1));
