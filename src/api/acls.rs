@@ -20,7 +20,6 @@ use metadata::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Change, Operation,
 };
 use metadata::controller::{AclFilter, AclPatternFilter, ApiError, Command, CreateAcls, DeleteAcls};
-use std::collections::BTreeMap;
 use transport::wire::{tagged, text};
 
 /// The numbers that stand for any value in a filter.
@@ -82,12 +81,16 @@ impl Api<Node> for DescribeAclsRequest {
             }
         };
         let image = cx.node.metadata.image();
-        let mut resources: BTreeMap<AclPattern, Vec<AclDescription>> = BTreeMap::new();
+        let mut resources: Vec<(AclPattern, Vec<AclDescription>)> = vec![];
         for acl in filter.select(&image) {
             let tag = image.acls.is_activated(&acl).then(|| (ACTIVATED_ACL_TAG, bytes::Bytes::new()));
             let described = description(acl.rule).with_unknown_tagged_fields(tag.into_iter().collect());
-            resources.entry(acl.pattern).or_default().push(described);
+            match resources.last_mut().filter(|(pattern, _)| *pattern == acl.pattern) {
+                Some((_, rules)) => rules.push(described),
+                None => resources.push((acl.pattern, vec![described])),
+            }
         }
+        resources.sort_unstable_by(|(a, _), (b, _)| a.cmp(b));
         let resources = resources.into_iter().map(|(pattern, rules)| {
             DescribeAclsResource::default()
                 .with_resource_type(pattern.resource as i8)

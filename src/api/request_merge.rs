@@ -22,7 +22,7 @@ where
 
 /// Keeps the first item with each `key`.
 pub(super) fn first_of_each<T, K: Hash + Eq>(mut items: Vec<T>, key: impl Fn(&T) -> K) -> Vec<T> {
-    let mut seen = HashSet::new();
+    let mut seen = HashSet::with_capacity(items.len());
     items.retain(|item| seen.insert(key(item)));
     items
 }

@@ -15,6 +15,7 @@ use transport::messages::{
     UnregisterControllerRequest,
 };
 use transport::wire::response::Outgoing;
+use transport::wire::tagged;
 
 /// The version of the response to an unsupported version of the request; every client can read it (KIP-511).
 const FALLBACK: i16 = 0;
@@ -45,7 +46,7 @@ const SOFTWARE_SINCE: i16 = 3;
 const LEVEL_0_SINCE: i16 = 4;
 
 impl Api<Node> for ApiVersionsRequest {
-    async fn handle(self, cx: Context<Node>) -> Handled<ApiVersionsResponse> {
+    async fn handle(mut self, cx: Context<Node>) -> Handled<ApiVersionsResponse> {
         if !is_valid(&self, cx.version()) {
             return Err(ErrorCode::InvalidRequest);
         }
@@ -57,6 +58,11 @@ impl Api<Node> for ApiVersionsRequest {
         }
         let mut served = served_apis(&cx.node);
         served.api_keys.retain(|api| can_list(&self, api.api_key));
+        if cx.node.config.security.authorizer.is_none() {
+            served
+                .unknown_tagged_fields
+                .extend(self.unknown_tagged_fields.remove_entry(&tagged::PERMITS_ALL));
+        }
         Ok(ApiReply::Now(with_features(served, &cx.node, cx.version())))
     }
 

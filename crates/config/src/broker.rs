@@ -1,6 +1,7 @@
 //! The effective configuration of a node.
 
 use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use super::check::InvalidSetting;
 use super::layers::{Layers, Overrides};
@@ -46,6 +47,7 @@ pub struct HostEnvironment {
 pub struct BrokerConfig {
     pub(super) layers: Layers,
     host_environment: HostEnvironment,
+    last_dynamic: LastDynamic,
 
     pub node_id: BrokerId,
     pub roles: Roles,
@@ -88,6 +90,16 @@ pub struct BrokerConfig {
     pub share_state: ShareStateSettings,
     pub monitoring: MonitoringSettings,
     pub telemetry: TelemetrySettings,
+}
+
+/// The last result of [`BrokerConfig::shared_with_dynamic`]. It is no part of the configuration.
+#[derive(Clone, Debug, Default)]
+struct LastDynamic(Arc<Mutex<Option<Arc<BrokerConfig>>>>);
+
+impl PartialEq for LastDynamic {
+    fn eq(&self, _: &LastDynamic) -> bool {
+        true
+    }
 }
 
 impl Default for BrokerConfig {
@@ -140,6 +152,19 @@ impl BrokerConfig {
         BrokerConfig::new(layers, self.host_environment.clone())
     }
 
+    /// Like [`BrokerConfig::with_dynamic`], but resolves the settings again only if the dynamic values have changed.
+    pub fn shared_with_dynamic(
+        &self,
+        default: &Overrides,
+        own: &Overrides,
+    ) -> Result<Arc<BrokerConfig>, InvalidSetting> {
+        let mut last = self.last_dynamic.0.lock().unwrap_or_else(PoisonError::into_inner);
+        match &*last {
+            Some(known) if known.layers.default == *default && known.layers.own == *own => Ok(known.clone()),
+            _ => Ok(last.insert(Arc::new(self.with_dynamic(default, own)?)).clone()),
+        }
+    }
+
     /// The static values of this node, below these dynamic ones.
     pub fn layers_with(&self, default: &Overrides, own: &Overrides) -> Layers {
         Layers { fixed: self.layers.fixed.clone(), default: default.clone(), own: own.clone() }
@@ -170,6 +195,7 @@ impl BrokerConfig {
         Ok(BrokerConfig {
             layers: Layers::default(),
             host_environment: host.clone(),
+            last_dynamic: LastDynamic::default(),
             node_id: read.node_id()?,
             roles: read.roles()?,
             rack: read.optional_text("broker.rack"),

@@ -15,8 +15,8 @@ pub fn effective(fixed: &Arc<BrokerConfig>, image: &MetadataImage) -> Arc<Broker
     let all = ConfigResource::all_brokers();
     let own = ConfigResource::broker(fixed.node_id);
     fixed
-        .with_dynamic(&overrides(image, &all), &overrides(image, &own))
-        .map_or_else(|_| fixed.clone(), Arc::new)
+        .shared_with_dynamic(&overrides(image, &all), &overrides(image, &own))
+        .unwrap_or_else(|_| fixed.clone())
 }
 
 /// The settings of a topic on a broker with the configuration `broker`.

@@ -109,7 +109,7 @@ impl ChangeRequest for UpdateFeaturesRequest {
 
     fn list(&self, changes: &mut ChangeList<'_>) {
         let levels = self.feature_updates.iter().map(|it| (it.feature.as_str(), it.max_version_level));
-        changes.add(Resource::Cluster, json!({ "features": object(levels) }));
+        changes.add(Resource::Cluster, object([("features", object(levels))]));
     }
 }
 

@@ -21,7 +21,7 @@ impl ChangeRequest for OffsetCommitRequest {
             let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.committed_offset));
             (changes.topic_name(&topic.name, topic.topic_id), object(offsets))
         });
-        let details = json!({ "offsets": object(topics) });
+        let details = object([("offsets", object(topics))]);
         changes.add(Resource::Group(&self.group_id), details);
     }
 }
@@ -33,7 +33,7 @@ impl ChangeRequest for OffsetDeleteRequest {
         let topics = self.topics.iter().map(|topic| {
             (topic.name.as_str(), Value::from_iter(topic.partitions.iter().map(|it| it.partition_index)))
         });
-        changes.add(Resource::Group(&self.group_id), json!({ "partitions": object(topics) }));
+        changes.add(Resource::Group(&self.group_id), object([("partitions", object(topics))]));
     }
 
     fn conclude(response: &OffsetDeleteResponse, changes: &mut BegunChanges) {
@@ -84,7 +84,7 @@ impl ChangeRequest for AlterShareGroupOffsetsRequest {
             let offsets = topic.partitions.iter().map(|it| (it.partition_index, it.start_offset));
             (topic.topic_name.as_str(), object(offsets))
         });
-        changes.add(Resource::Group(&self.group_id), json!({ "offsets": object(topics) }));
+        changes.add(Resource::Group(&self.group_id), object([("offsets", object(topics))]));
     }
 
     fn conclude(response: &AlterShareGroupOffsetsResponse, changes: &mut BegunChanges) {

@@ -157,7 +157,7 @@ impl ChangeRequest for AlterPartitionReassignmentsRequest {
         for topic in &self.topics {
             let replicas =
                 topic.partitions.iter().map(|it| (it.partition_index, it.replicas.as_deref().map(ids)));
-            changes.add(Resource::Topic(&topic.name), json!({ "replicas": object(replicas) }));
+            changes.add(Resource::Topic(&topic.name), object([("replicas", object(replicas))]));
         }
     }
 

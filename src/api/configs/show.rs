@@ -92,6 +92,9 @@ fn configs<'a>(
     }
     let resource = resource(requested.resource_type, &requested.resource_name)?;
     authorize(cx, Operation::DescribeConfigs, &resource)?;
+    let own = overrides(image, &resource);
+    let omits_inherited = request.unknown_tagged_fields.contains_key(&tagged::OWN_VALUES);
+    let is_wanted = |name: &str| is_wanted(name) && (!omits_inherited || own.contains_key(name));
     let described = |entries: Vec<ConfigEntry>| {
         let mut configs = Vec::from_iter(
             entries.into_iter().filter(|it| is_wanted(&it.name)).map(|it| config(request, it)),
@@ -104,12 +107,11 @@ fn configs<'a>(
         return entries(cx, (image, broker), &resource, &is_wanted).map(described);
     }
     let replicas = existing_topic(image, &resource.name)?.replication_factor();
-    let known =
-        alike.entry((keys, overrides(image, &resource), replicas)).or_insert_with_key(|(_, own, _)| {
-            let mut entries = broker.describe_topic_keys(own, &is_wanted);
-            defaults::of_topic(&mut entries, replicas);
-            described(entries)
-        });
+    let known = alike.entry((keys, own.clone(), replicas)).or_insert_with(|| {
+        let mut entries = broker.describe_topic_keys(&own, &is_wanted);
+        defaults::of_topic(&mut entries, replicas);
+        described(entries)
+    });
     Ok(known.clone())
 }
 

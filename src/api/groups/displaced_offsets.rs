@@ -20,7 +20,7 @@ pub(super) async fn with_displaced(
     for topic in topics.iter_mut().filter(|topic| topic.partitions.iter().any(is_missing)) {
         let restored = image.topics.by_name(&topic.name).filter(|found| found.was_restored());
         if let Some(restored) = restored {
-            add(node, fetch, topic, restored.id).await?;
+            Box::pin(add(node, fetch, topic, restored.id)).await?;
         }
     }
     if fetch.topics.is_none() {

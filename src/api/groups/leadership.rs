@@ -55,8 +55,8 @@ fn led_partition(node: &BrokerContext, group: &str) -> Option<(Arc<Replica>, Lea
 async fn still_leads(node: &BrokerContext, replica: &Replica, epoch: LeaderEpoch) -> bool {
     let has_proof = tokio::select! {
         biased;
-        () = resigned(replica, epoch) => false,
         () = followed(node.clock, || replica.oldest_candidate_fetch()) => true,
+        () = resigned(replica, epoch) => false,
         () = acknowledged(node.clock, replica) => true,
         () = reconciled(node) => true,
         () = sleep(PROOF_TIMEOUT) => false,

@@ -22,7 +22,7 @@ use host::metadata_wait::catch_up;
 use indexmap::IndexMap;
 use metadata::MetadataImage;
 use metadata::change::Operation;
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use transport::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -272,7 +272,8 @@ impl Api for OffsetFetchRequest {
                 Some(cx) => read_history(cx, &fetch.group).await,
                 None => None,
             };
-            (fetch_one(node, fetch).await, history)
+            let reply = fetch_in_shard(&node, std::slice::from_ref(&fetch)).await.remove(0);
+            ((fetch, reply), history)
         };
         Ok(call(&cx, right, fetch, response).await)
     }
@@ -316,14 +317,28 @@ fn no_offset(partition: i32, error: Option<ErrorCode>) -> FetchedOffset {
     }
 }
 
-async fn fetch_one(node: Arc<BrokerContext>, fetch: FetchOffsets) -> (FetchOffsets, FetchOffsetsReply) {
-    loaded_if_elected(&node, &fetch.group).await;
-    know_partitions(&node, &fetch).await;
-    let reply = read_as_coordinator(&node, &fetch.group, node.services.groups.fetch(fetch.clone())).await;
-    let reply = without_recreated(reply, || node.metadata.image(), catch_up(&node.metadata)).await;
-    let reply = with_displaced(&node, &fetch, reply).await;
-    let reply = within_logs(&node, &fetch, reply).await;
-    (fetch, reply)
+/// The groups belong to one partition of the offsets topic, so one query and one proof of leadership serve them all.
+async fn fetch_in_shard(node: &BrokerContext, fetches: &[FetchOffsets]) -> Vec<FetchOffsetsReply> {
+    let Some(FetchOffsets { group, .. }) = fetches.first() else { return vec![] };
+    loaded_if_elected(node, group).await;
+    know_partitions(node, fetches).await;
+    match read_as_coordinator(node, group, node.services.groups.fetch_each(fetches)).await {
+        Ok(replies) => {
+            in_order(fetches.iter().zip(replies).map(|(fetch, reply)| corrected(node, fetch, reply))).await
+        }
+        Err(code) => vec![Err(code); fetches.len()],
+    }
+}
+
+async fn corrected(
+    node: &BrokerContext,
+    fetch: &FetchOffsets,
+    reply: FetchOffsetsReply,
+) -> FetchOffsetsReply {
+    // The future is large, and rarely needed.
+    let caught_up = async { Box::pin(catch_up(&node.metadata)).await };
+    let reply = without_recreated(reply, || node.metadata.image(), caught_up).await;
+    within_logs(node, fetch, with_displaced(node, fetch, reply).await).await
 }
 
 /// Removes offsets that were committed for a deleted topic if a new topic has its name, or if it can be restored. Calls
@@ -365,8 +380,19 @@ pub(super) async fn fetch_all(
     node: Arc<BrokerContext>,
     fetches: Vec<FetchOffsets>,
 ) -> Vec<(FetchOffsets, FetchOffsetsReply)> {
-    let fetch = |fetch| fetch_one(node.clone(), fetch);
-    in_order(fetches.into_iter().map(fetch)).await
+    let mut shards = BTreeMap::<i32, (Vec<usize>, Vec<FetchOffsets>)>::new();
+    for (nth, fetch) in fetches.into_iter().enumerate() {
+        shards.entry(node.services.groups.partition_of(&fetch.group)).or_default().extend([(nth, fetch)]);
+    }
+    let mut reads = vec![];
+    for (_, own) in shards.values() {
+        reads.push(fetch_in_shard(&node, own));
+    }
+    let replies = in_order(reads.into_iter()).await.into_iter().flatten();
+    let asked = shards.into_values().flat_map(|(places, own)| places.into_iter().zip(own));
+    let mut all = Vec::from_iter(asked.zip(replies));
+    all.sort_unstable_by_key(|((nth, _), _)| *nth);
+    all.into_iter().map(|((_, fetch), reply)| (fetch, reply)).collect()
 }
 
 fn fetch_command(group: OffsetFetchRequestGroup, require_stable: bool) -> FetchOffsets {

@@ -15,13 +15,14 @@ use std::collections::BTreeSet;
 pub(super) const CONCURRENT_REQUESTS: usize = 32;
 
 /// Waits for the metadata if the consumer knows a topic or partition before this broker does.
-pub(super) async fn know_partitions(node: &BrokerContext, fetch: &FetchOffsets) {
+pub(super) async fn know_partitions(node: &BrokerContext, fetches: &[FetchOffsets]) {
     let image = node.metadata.image();
     let is_known = |(name, partitions): &(String, Vec<i32>)| {
         let count = image.topics.by_name(name).map_or(0, |found| found.partition_count());
         partitions.iter().all(|partition| *partition < count)
     };
-    if !fetch.topics.iter().flatten().all(is_known) && catch_up(&node.metadata).await.is_ok() {
+    let mut named = fetches.iter().flat_map(|fetch| fetch.topics.iter().flatten());
+    if !named.all(is_known) && catch_up(&node.metadata).await.is_ok() {
         node.replicas.caught_up(node.metadata.image().applied.index).await;
     }
 }

@@ -130,6 +130,16 @@ fn topics_set_codec_and_timestamp_type() {
 }
 
 #[test]
+fn settings_are_resolved_again_only_when_a_dynamic_value_changes() {
+    let (fixed, none, set) = (broker(&[]), overrides(&[]), overrides(&[("fetch.max.bytes", "6000")]));
+    for (all, own) in [(&none, &none), (&set, &none), (&none, &none), (&none, &set)] {
+        let [first, second] = [(); 2].map(|()| fixed.shared_with_dynamic(all, own).unwrap());
+        assert_eq!(*first, fixed.with_dynamic(all, own).unwrap());
+        assert!(std::sync::Arc::ptr_eq(&first, &second));
+    }
+}
+
+#[test]
 fn dynamic_settings_take_precedence() {
     let fixed = broker(&[("fetch.max.bytes", "5000")]);
     let changed = fixed.with_dynamic(&overrides(&[("fetch.max.bytes", "6000")]), &overrides(&[])).unwrap();

@@ -186,10 +186,17 @@ impl GroupCoordinator {
 
     /// Returns `NotCoordinator` instead of `CoordinatorNotAvailable`, which old clients do not support here.
     pub async fn fetch(&self, fetch: FetchOffsets) -> FetchOffsetsReply {
-        let group = fetch.group.clone();
-        match self.query(&group, |machine| machine.fetch(fetch)).await {
+        self.fetch_each(&[fetch]).await?.remove(0)
+    }
+
+    /// Like [`GroupCoordinator::fetch`], for groups of one shard.
+    pub async fn fetch_each(&self, fetches: &[FetchOffsets]) -> Result<Vec<FetchOffsetsReply>, ErrorCode> {
+        let Some(first) = fetches.first() else { return Ok(vec![]) };
+        let read =
+            |machine: &GroupMachine| fetches.iter().map(|fetch| machine.fetch(fetch.clone())).collect();
+        match self.query(&first.group, read).await {
             Err(ErrorCode::CoordinatorNotAvailable) => Err(ErrorCode::NotCoordinator),
-            reply => reply.flatten(),
+            replies => replies,
         }
     }
 

@@ -149,7 +149,7 @@ impl AclsImage {
     }
 
     /// The ACLs with these texts. An absent text matches all. With `applying`, `name` is that of a resource, and
-    /// selects all patterns that apply to it.
+    /// selects all patterns that apply to it. The ACLs of one pattern are adjacent.
     pub fn find<'a>(
         &'a self,
         name: Option<&'a str>,
@@ -176,7 +176,7 @@ impl AclsImage {
 
     /// Whether the ACL is among [`AclsImage::activated`].
     pub fn is_activated(&self, acl: &AclBinding) -> bool {
-        acl.rule.permission == AclPermission::Allow && self.get(acl).is_some_and(Option::is_some)
+        acl.rule.needs_activation() && self.get(acl).is_some_and(Option::is_some)
     }
 
     fn get(&self, acl: &AclBinding) -> Option<&Option<HostRange>> {

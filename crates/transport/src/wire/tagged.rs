@@ -2,6 +2,8 @@
 
 use bytes::Bytes;
 
+/// A field of ApiVersions, without a value. The response repeats it if the node has no authorizer.
+pub const PERMITS_ALL: i32 = 10_000;
 /// A field of a partition in ListOffsets. In a request it has offsets, in the response the time of the record at each
 /// of them, or -1.
 pub const RECORD_TIMES: i32 = 10_000;
@@ -170,6 +172,8 @@ pub const SHARE_PROGRESS: i32 = 10_003;
 /// letters do not contain them.
 pub const SHARE_RETAINED: i32 = 10_004;
 
+/// A field of a DescribeConfigs request, without a value. The response omits the keys that a resource has not set.
+pub const OWN_VALUES: i32 = 10_000;
 /// A field of a topic or group in DescribeConfigs, empty in a request. The response has its stored principals in JSON.
 pub const PRINCIPALS: i32 = 10_000;
 
