@@ -35,6 +35,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 pub const FAILOVER_TIME: Duration = Duration::from_secs(15);
 /// Between two looks at the progress of a job, and before the first retry of a step.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// A broker usually learns of a change in the metadata within this time.
+pub const FIRST_RETRY: Duration = Duration::from_millis(10);
 const CONCURRENT_REQUESTS: usize = 32;
 
 /// Sends each step to the broker that can perform it, which may be this one.
@@ -214,7 +216,7 @@ pub async fn retry_during_failover<T, E: MayPass, F: Future<Output = Result<T, E
     attempt: impl Fn() -> F,
 ) -> Result<T, E> {
     let deadline = Instant::now() + FAILOVER_TIME;
-    let backoff = RetryBackoff::new(POLL_INTERVAL);
+    let backoff = RetryBackoff::new(FIRST_RETRY);
     loop {
         match attempt().await {
             Err(error) if error.may_pass() && Instant::now() < deadline => {}

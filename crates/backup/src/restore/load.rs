@@ -11,7 +11,7 @@ use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition, Uuid};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use host::LocalBroker;
 use host::private_call::{PrivateCall, WithBatches};
-use host::steps::{FAILOVER_TIME, POLL_INTERVAL, StepResult, retry_during_failover};
+use host::steps::{FAILOVER_TIME, FIRST_RETRY, POLL_INTERVAL, StepResult, retry_during_failover};
 use metadata::MetadataImage;
 use metadata::change::TopicLoad;
 use peer::LeaderRoute;
@@ -201,7 +201,7 @@ impl<'a> TopicLoader<'a> {
     /// Gives up once the log has not grown for the time of a failover.
     async fn load_partition(&self, partition: i32) -> BackupResult<()> {
         let (mut reached, mut failed_since) = (-1, Instant::now());
-        let mut backoff = RetryBackoff::new(POLL_INTERVAL);
+        let mut backoff = RetryBackoff::new(FIRST_RETRY);
         loop {
             let mut position = (LeaderEpoch::NONE, -1);
             let error = match self.send_rest(partition, &mut position).await {
