@@ -143,8 +143,10 @@ impl ClusterClient {
         names: &[String],
     ) -> Result<Vec<String>, ClientError> {
         let mut forbidden = vec![];
-        let asked = if self.is_optional { names } else { &[] };
-        for names in asked.chunks(NAMES_PER_QUERY) {
+        if !self.is_optional || names.is_empty() || self.permits_all(to).await? {
+            return Ok(forbidden);
+        }
+        for names in names.chunks(NAMES_PER_QUERY) {
             let query = serde_json::to_vec(&(operation as i8, target as i8, names)).unwrap_or_default();
             let request = DescribeClusterRequest::default()
                 .with_unknown_tagged_field(tagged::PERMISSIONS, query.into());

@@ -25,6 +25,9 @@ pub(super) const METADATA: i16 = 12;
 /// First version of DescribeCluster that can include fenced brokers.
 const FENCED_SINCE: i16 = 2;
 
+/// Bounds the memory for the responses of [`ClusterClient::in_lanes`].
+const MAX_LANES: usize = 64;
+
 /// Stands for a broker of which only the address is known.
 const UNKNOWN: i32 = -1;
 
@@ -70,13 +73,13 @@ pub struct ClusterClient {
 impl ClusterClient {
     /// Connects to the first address that responds.
     pub async fn connect(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
-        let (connector, first) = ClusterClient::bootstrap(config).await?;
+        let (connector, first) = ClusterClient::bootstrap(config, true).await?;
         ClusterClient::of(connector, UNKNOWN, first).await
     }
 
     /// Also takes a controller listener, which then gets all requests.
     pub async fn connect_to_any_listener(config: &ClientConfig) -> Result<ClusterClient, ClientError> {
-        let (connector, first) = ClusterClient::bootstrap(config).await?;
+        let (connector, first) = ClusterClient::bootstrap(config, false).await?;
         if first.versions.contains_key(&MetadataRequest::KEY) {
             return ClusterClient::of(connector, UNKNOWN, first).await;
         }
@@ -85,7 +88,10 @@ impl ClusterClient {
         Ok(client)
     }
 
-    async fn bootstrap(config: &ClientConfig) -> Result<(Connector, ClientConnection), ClientError> {
+    async fn bootstrap(
+        config: &ClientConfig,
+        expects_broker: bool,
+    ) -> Result<(Connector, ClientConnection), ClientError> {
         let dialer = Dialer::new(&config.security)
             .map_err(|error| ClientError::Login { address: "any broker".into(), why: error.to_string() })?;
         let connector = Connector::Network(dialer.clone());
@@ -96,7 +102,12 @@ impl ClusterClient {
                 break;
             }
             for address in &config.bootstrap {
-                match ClientConnection::open(&connector, UNKNOWN, address).await {
+                let opened = if expects_broker {
+                    ClientConnection::open_first(&connector, address).await
+                } else {
+                    ClientConnection::open(&connector, UNKNOWN, address).await
+                };
+                match opened {
                     Ok(first) => return Ok((connector, first)),
                     Err(error) => last = Some(error),
                 }
@@ -128,7 +139,7 @@ impl ClusterClient {
         id: i32,
         mut first: ClientConnection,
     ) -> Result<ClusterClient, ClientError> {
-        let metadata = first.call(METADATA, &MetadataRequest::default().with_topics(Some(vec![]))).await?;
+        let metadata = first.brokers(METADATA).await?;
         let mut client = ClusterClient::without_brokers(connector);
         client.update(&metadata);
         let own =
@@ -185,6 +196,33 @@ impl ClusterClient {
             lane.open.insert(id, shared);
         }
         lane
+    }
+
+    /// Does the work for many items at a time, each in a [`ClusterClient::lane`]. Returns the results in order, or the
+    /// first error. It begins with few items, so that the later ones share the connections that those open.
+    pub async fn in_lanes<I, T, E>(
+        &mut self,
+        items: Vec<I>,
+        work: impl AsyncFn(&mut ClusterClient, I) -> Result<T, E>,
+    ) -> Result<Vec<T>, E> {
+        let (mut items, mut results) = (items.into_iter(), vec![]);
+        if let Some(first) = items.next() {
+            results.push(work(self, first).await?);
+        }
+        while items.len() > 0 {
+            let count = items.len().min(8 * results.len()).min(MAX_LANES);
+            let (mut lanes, mut running) = (Vec::from_iter((0..count).map(|_| self.lane())), vec![]);
+            for (lane, item) in lanes.iter_mut().zip(&mut items) {
+                running.push(work(lane, item));
+            }
+            for outcome in join_all(running).await {
+                results.push(outcome?);
+            }
+            for (id, connection) in lanes.into_iter().flat_map(|lane| lane.open) {
+                self.open.entry(id).or_insert(connection);
+            }
+        }
+        Ok(results)
     }
 
     /// Opens the connection to a broker. An error is that of the address alone.
@@ -354,6 +392,13 @@ impl ClusterClient {
         let newest = connection.newest_version(key);
         self.open.insert(id, connection);
         Ok(newest)
+    }
+
+    pub(super) async fn permits_all(&mut self, to: Destination) -> Result<bool, ClientError> {
+        let (id, connection) = self.take_connection(to).await?;
+        let permits_all = connection.permits_all;
+        self.open.insert(id, connection);
+        Ok(permits_all)
     }
 
     /// Sets the time that the next request to this broker may take.

@@ -42,6 +42,15 @@ impl ClusterClient {
         Ok(in_order(names, &self.describe(Some(names), false).await?))
     }
 
+    /// Omits the topics that do not exist, or that the user may not see. The audit log gets no denial.
+    pub async fn visible_topics(&mut self, mut names: Vec<String>) -> Result<Vec<ClusterTopic>, ClientError> {
+        let permission = (AclOperation::Describe, AclTarget::Topic);
+        let forbidden =
+            BTreeSet::from_iter(self.optional().forbidden(Destination::Any, permission, &names).await?);
+        names.retain(|name| !forbidden.contains(name));
+        Ok(in_order(&names, &self.describe(Some(&names), false).await?).into_iter().flatten().collect())
+    }
+
     /// The leader of a partition, also of a new one.
     pub async fn leader(&mut self, place: &NamedPartition) -> Result<i32, ClientError> {
         self.retry_for_new_topic(async |client| {

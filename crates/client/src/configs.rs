@@ -16,7 +16,10 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use std::collections::{BTreeMap, BTreeSet};
 use transport::wire::queues::PartClaim;
-use transport::wire::text;
+use transport::wire::{tagged, text};
+
+/// Kafka refuses a request that writes more than 10,000 records: one for each value.
+const TOPICS_PER_CHANGE: usize = 1000;
 
 const SET: i8 = 0;
 const RESET: i8 = 1;
@@ -118,7 +121,7 @@ impl ClusterClient {
     pub async fn groups_by_setting(&mut self, groups: &[String], key: &str) -> BTreeMap<String, Vec<String>> {
         let mut found = BTreeMap::<_, Vec<_>>::new();
         for (group, configs) in
-            self.optional().each_config(ConfigOwner::Group, groups).await.unwrap_or_default()
+            self.optional().each_own_config(ConfigOwner::Group, groups).await.unwrap_or_default()
         {
             if let Some(value) =
                 configs.into_iter().flatten().find(|config| config.name == key).and_then(|it| it.value)
@@ -143,6 +146,31 @@ impl ClusterClient {
         &mut self,
         owner: ConfigOwner,
         names: &[String],
+    ) -> Result<Vec<(String, Result<Vec<DescribedConfig>, ClientError>)>, ClientError> {
+        self.describe_configs(owner, names, DescribeConfigsRequest::default().with_include_synonyms(true))
+            .await
+    }
+
+    /// Likewise for topics or groups, but without inherited values and candidates.
+    pub async fn each_own_config(
+        &mut self,
+        owner: ConfigOwner,
+        names: &[String],
+    ) -> Result<Vec<(String, Result<Vec<DescribedConfig>, ClientError>)>, ClientError> {
+        let request = DescribeConfigsRequest::default()
+            .with_unknown_tagged_field(tagged::OWN_VALUES, Default::default());
+        let mut described = self.describe_configs(owner, names, request).await?;
+        for configs in described.iter_mut().flat_map(|(_, configs)| configs) {
+            configs.retain(|config| config.source.is_own(owner, false));
+        }
+        Ok(described)
+    }
+
+    async fn describe_configs(
+        &mut self,
+        owner: ConfigOwner,
+        names: &[String],
+        mut request: DescribeConfigsRequest,
     ) -> Result<Vec<(String, Result<Vec<DescribedConfig>, ClientError>)>, ClientError> {
         let target = match owner {
             ConfigOwner::Topic => AclTarget::Topic,
@@ -172,9 +200,7 @@ impl ClusterClient {
                     .with_resource_name(text(*name))
                     .with_configuration_keys(None)
             });
-            let request = DescribeConfigsRequest::default()
-                .with_resources(resources.collect())
-                .with_include_synonyms(true);
+            request.resources = resources.collect();
             for found in self.call(to, i16::MAX, &request).await?.results {
                 let subject = owner.subject(&found.resource_name);
                 let checked = ClientError::check(&subject, found.error_code, found.error_message.as_deref());
@@ -196,7 +222,23 @@ impl ClusterClient {
         self.alter_configs((owner, name), alterations(values, reset), None, false).await
     }
 
-    /// Likewise for a group, whose dead-letter topic becomes a part of its queue if possible.
+    /// Likewise for many topics, each with its own values. Fails with the first error.
+    pub async fn set_configs_of_topics(
+        &mut self,
+        topics: &[(String, Vec<(String, String)>)],
+        reset: &[String],
+    ) -> Result<(), ClientError> {
+        for page in topics.chunks(TOPICS_PER_CHANGE) {
+            let resources = page
+                .iter()
+                .map(|(name, values)| altered(ConfigOwner::Topic, name, alterations(values, reset)));
+            let request = IncrementalAlterConfigsRequest::default().with_resources(resources.collect());
+            self.send_alterations(Destination::Controller, ConfigOwner::Topic, &request).await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`ClusterClient::set_configs`] for a group, whose dead-letter topic joins its queue if possible.
     pub async fn set_claiming(
         &mut self,
         claim: &PartClaim,
@@ -243,11 +285,8 @@ impl ClusterClient {
         claim: Option<&PartClaim>,
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        let resource = AlterConfigsResource::default()
-            .with_resource_type(owner as i8)
-            .with_resource_name(text(name))
-            .with_configs(changes)
-            .with_unknown_tagged_fields(crate::topics::claim_field(claim));
+        let resource =
+            altered(owner, name, changes).with_unknown_tagged_fields(crate::topics::claim_field(claim));
         let request = IncrementalAlterConfigsRequest::default()
             .with_resources(vec![resource])
             .with_validate_only(validate_only);
@@ -257,11 +296,26 @@ impl ClusterClient {
             }
             _ => Destination::Controller,
         };
-        let response = self.call(to, i16::MAX, &request).await?;
-        response.responses.iter().try_for_each(|resource| {
-            ClientError::check(&owner.subject(name), resource.error_code, resource.error_message.as_deref())
+        self.send_alterations(to, owner, &request).await
+    }
+
+    async fn send_alterations(
+        &mut self,
+        to: Destination,
+        owner: ConfigOwner,
+        request: &IncrementalAlterConfigsRequest,
+    ) -> Result<(), ClientError> {
+        self.call(to, i16::MAX, request).await?.responses.iter().try_for_each(|it| {
+            ClientError::check(&owner.subject(&it.resource_name), it.error_code, it.error_message.as_deref())
         })
     }
+}
+
+fn altered(owner: ConfigOwner, name: &str, changes: Vec<AlterableConfig>) -> AlterConfigsResource {
+    AlterConfigsResource::default()
+        .with_resource_type(owner as i8)
+        .with_resource_name(text(name))
+        .with_configs(changes)
 }
 
 pub(crate) fn alterations(values: &[(String, String)], reset: &[String]) -> Vec<AlterableConfig> {

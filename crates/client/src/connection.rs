@@ -8,7 +8,8 @@ use common::types::Wall;
 use config::HostPort;
 use futures_util::future::select_all;
 use kafka_protocol::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, ProduceRequest, RequestHeader, ResponseHeader,
+    ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, MetadataResponse, ProduceRequest,
+    RequestHeader, ResponseHeader,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, HeaderVersion, Request, StrBytes};
 use std::collections::{BTreeMap, VecDeque};
@@ -21,6 +22,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use transport::messages::apis::name_or_key;
 use transport::wire::codec::decode_response;
 use transport::wire::header::COMMAND_CLIENT_ID;
+use transport::wire::tagged;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// For the first response, after which others may take longer. The system accepts connections for a node that hangs.
@@ -31,6 +33,8 @@ const MAX_IDLE: Duration = Duration::from_secs(60);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 /// First version with the name and version of the client's software.
 const VERSIONS_WITH_SOFTWARE: i16 = 3;
+/// A version of Metadata that all brokers since Kafka 2.1 have, and that later ones keep (KIP-896).
+const COMMON_METADATA: i16 = 7;
 /// UNSUPPORTED_VERSION. The response has version 0 then (KIP-511).
 const UNSUPPORTED: [u8; 2] = 35_i16.to_be_bytes();
 
@@ -41,6 +45,8 @@ pub struct ClientConnection {
     client_id: &'static str,
     /// The lowest and the highest supported version, by API key.
     pub versions: BTreeMap<i16, (i16, i16)>,
+    /// The broker has said that it has no authorizer.
+    pub(super) permits_all: bool,
     correlation_id: i32,
     /// The requests in flight, the oldest first.
     awaited: VecDeque<SentRequest>,
@@ -74,6 +80,43 @@ impl ClientConnection {
         id: i32,
         address: &HostPort,
     ) -> Result<ClientConnection, ClientError> {
+        let mut connection = ClientConnection::dial(connector, id, address).await?;
+        connection.ask_versions(VERSIONS_WITH_SOFTWARE)?;
+        if !connection.read_versions().await? {
+            connection.ask_versions(0)?;
+            connection.read_versions().await?;
+        }
+        Ok(connection)
+    }
+
+    /// Connects to a bootstrap address, and asks for [`ClientConnection::brokers`] in the same round trip.
+    pub(super) async fn open_first(
+        connector: &Connector,
+        address: &HostPort,
+    ) -> Result<ClientConnection, ClientError> {
+        let mut connection = ClientConnection::dial(connector, -1, address).await?;
+        connection.ask_versions(VERSIONS_WITH_SOFTWARE)?;
+        connection.queue(COMMON_METADATA, &brokers_request())?;
+        connection.read_versions().await?;
+        match connection.versions.get(&MetadataRequest::KEY) {
+            Some((..=COMMON_METADATA, COMMON_METADATA..)) => Ok(connection),
+            _ => ClientConnection::open(connector, -1, address).await,
+        }
+    }
+
+    /// The first request on a connection, if it is not in flight already.
+    pub(super) async fn brokers(&mut self, newest: i16) -> Result<MetadataResponse, ClientError> {
+        if self.awaited.is_empty() {
+            self.send(newest, &brokers_request())?;
+        }
+        self.receive::<MetadataRequest>().await
+    }
+
+    async fn dial(
+        connector: &Connector,
+        id: i32,
+        address: &HostPort,
+    ) -> Result<ClientConnection, ClientError> {
         // A broker id comes from a response of the cluster, so the security settings have worked before.
         let is_bootstrap = id < 0;
         let cause = if is_bootstrap { CloseCause::NoResponse } else { CloseCause::Stopped };
@@ -83,21 +126,18 @@ impl ClientConnection {
             Ok(Err(error)) => return Err(failed(address, &error, cause)),
             Err(_) => return Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
         };
-        let mut connection = ClientConnection {
+        Ok(ClientConnection {
             address: address.clone(),
             link,
             client_id: connector.client_id(),
             versions: BTreeMap::new(),
+            permits_all: false,
             correlation_id: 0,
             awaited: VecDeque::new(),
             is_bootstrap,
             expires,
             next_timeout: None,
-        };
-        match timeout(FIRST_RESPONSE_TIMEOUT, connection.negotiate()).await {
-            Ok(negotiated) => negotiated.map(|()| connection),
-            Err(_) => Err(failed(address, &io::ErrorKind::TimedOut.into(), cause)),
-        }
+        })
     }
 
     /// Two connections that share the link of this idle one.
@@ -107,6 +147,7 @@ impl ClientConnection {
             link,
             client_id,
             versions,
+            permits_all,
             correlation_id,
             is_bootstrap,
             expires,
@@ -117,6 +158,7 @@ impl ClientConnection {
             link,
             client_id,
             versions: versions.clone(),
+            permits_all,
             correlation_id,
             awaited: VecDeque::new(),
             is_bootstrap,
@@ -140,18 +182,27 @@ impl ClientConnection {
         self.link.certificate_end()
     }
 
-    async fn negotiate(&mut self) -> Result<(), ClientError> {
-        let request = ApiVersionsRequest::default()
-            .with_client_software_name(StrBytes::from_static_str(COMMAND_CLIENT_ID))
-            .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
+    fn ask_versions(&mut self, version: i16) -> Result<(), ClientError> {
+        let mut request = ApiVersionsRequest::default();
+        if version >= VERSIONS_WITH_SOFTWARE {
+            request.client_software_name = StrBytes::from_static_str(COMMAND_CLIENT_ID);
+            request.client_software_version = StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
+            request.unknown_tagged_fields.insert(tagged::PERMITS_ALL, Bytes::new());
+        }
+        self.queue(version, &request)
+    }
+
+    /// False if the broker lacks the version of the request. The refusal of Kafka before 2.4 lists no versions.
+    async fn read_versions(&mut self) -> Result<bool, ClientError> {
+        let version = self.awaited.front().map_or(0, |sent| sent.version);
         // Responses to ApiVersions always have the first version of the header.
-        self.queue(VERSIONS_WITH_SOFTWARE, &request)?;
-        let mut response = self.next_body(ApiVersionsRequest::KEY, 0).await?;
-        let version = if response.starts_with(&UNSUPPORTED) { 0 } else { VERSIONS_WITH_SOFTWARE };
-        if version == 0 {
-            // The error response of Kafka before 2.4 lists no versions.
-            self.queue(version, &ApiVersionsRequest::default())?;
-            response = self.next_body(ApiVersionsRequest::KEY, 0).await?;
+        let Ok(response) = timeout(FIRST_RESPONSE_TIMEOUT, self.next_body(ApiVersionsRequest::KEY, 0)).await
+        else {
+            return Err(failed(&self.address, &io::ErrorKind::TimedOut.into(), CloseCause::NoResponse));
+        };
+        let response = response?;
+        if response.starts_with(&UNSUPPORTED) {
+            return Ok(false);
         }
         let response: ApiVersionsResponse = decode_response(response, version)
             .map_err(|error| self.malformed(ApiVersionsRequest::KEY, &error))?;
@@ -159,7 +210,8 @@ impl ClientConnection {
             (api.api_key, (api.min_version, api.max_version))
         };
         self.versions = response.api_keys.iter().map(range).collect();
-        Ok(())
+        self.permits_all = response.unknown_tagged_fields.contains_key(&tagged::PERMITS_ALL);
+        Ok(true)
     }
 
     /// Sends a request with `newest` as its highest version, and waits for the response.
@@ -282,6 +334,10 @@ impl ClientConnection {
             why: why.to_string(),
         }
     }
+}
+
+fn brokers_request() -> MetadataRequest {
+    MetadataRequest::default().with_topics(Some(vec![]))
 }
 
 fn failed(address: &HostPort, error: &io::Error, cause: CloseCause) -> ClientError {

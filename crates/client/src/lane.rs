@@ -131,6 +131,19 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn many_items_wait_together_and_keep_their_order() {
+        let (mut client, begun) = (client_of(numbered).await, tokio::time::Instant::now());
+        let work = async |lane: &mut ClusterClient, item: u64| {
+            tokio::time::sleep(Duration::from_millis(1000 - item)).await;
+            ask(lane).await.map_err(|_| 0).and(if item == 100 || item == 101 { Err(item) } else { Ok(item) })
+        };
+        assert_eq!(client.in_lanes((0..100).collect(), work).await, Ok((0..100).collect()));
+        assert_eq!(begun.elapsed().as_secs(), 3, "1, 8, 64 and 27 items");
+        assert_eq!(client.in_lanes((90..900).collect(), work).await, Err(100));
+        assert_eq!(ask(&mut client).await.unwrap(), 100 + 1 + 8 + 64);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_request_behind_an_abandoned_one_is_repeated_on_another_connection() {
         let mut first = client_of(|request| numbered(request).filter(|_| request.number != 2)).await;
         let address = HostPort { host: "this node".into(), port: 0 };

@@ -75,7 +75,7 @@ pub use quorum::{ControllerListener, DescribedQuorum, QuorumMember};
 pub use quotas::{ListedQuotas, OwnerFilter, OwnerName, QuotaOwner};
 pub use reader::{ConsumedSlice, PartitionRange, RecordReader};
 pub use records::{BatchTransaction, ConsumedRecord, partition_of, read_batch};
-pub use reopen::{GivenUpList, RedriveOutcome, offset_runs};
+pub use reopen::{GivenUpList, IdentifiedPartitions, RedriveOutcome, offset_runs};
 pub use saved_group::finish_queue_restore;
 pub use share_backlog::{ShareBacklog, ShareHistoryCounts};
 pub use share_groups::{DescribedShareGroup, SharedOffsets};

@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use transport::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use transport::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use transport::messages::list_offsets_response::ListOffsetsPartitionResponse;
-use transport::messages::{BrokerId, DeleteRecordsRequest, ListOffsetsRequest, TopicName};
+use transport::messages::{
+    BrokerId, DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, TopicName,
+};
 use transport::wire::tagged;
 
 const TIMEOUT_MS: i32 = 30_000;
@@ -69,13 +71,37 @@ impl ClusterClient {
         Ok(found)
     }
 
+    /// Like [`ClusterClient::offsets`] for each of `places` in turn, but usually in one round trip.
+    pub async fn offsets_at<const N: usize>(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+        places: [OffsetAt; N],
+    ) -> Result<[BTreeMap<NamedPartition, i64>; N], ClientError> {
+        let requests = Vec::from_iter(places.iter().flat_map(|at| requests_for(partitions, *at, &no_fields)));
+        let mut responses = self.call_each(i16::MAX, &requests).await.into_iter();
+        let (mut all, mut is_settled) = (places.map(|_| BTreeMap::new()), true);
+        for (offsets, at) in all.iter_mut().zip(places) {
+            match partitions_in(responses.by_ref().take(requests.len() / N)) {
+                Ok(found)
+                    if is_settled && found.iter().all(|(_, it)| it.error_code == 0 && it.offset != NONE) =>
+                {
+                    offsets.extend(found.into_iter().map(|(place, it)| (place, it.offset)));
+                }
+                Err(error) if !error.is_transient() => return Err(error),
+                // The later offsets must not be older than these.
+                _ => (*offsets, is_settled) = (self.offsets(partitions, at).await?, false),
+            }
+        }
+        Ok(all)
+    }
+
     /// Like [`ClusterClient::offsets`], without the partitions that have no such record.
     pub async fn existing_offsets(
         &mut self,
         partitions: &[(NamedPartition, i32)],
         at: OffsetAt,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
-        let found = self.list_offsets(partitions, at, |_| BTreeMap::new()).await?;
+        let found = self.list_offsets(partitions, at, no_fields).await?;
         let existing = found.into_iter().filter(|(_, partition)| partition.offset != NONE);
         Ok(existing.map(|(place, partition)| (place, partition.offset)).collect())
     }
@@ -144,27 +170,35 @@ impl ClusterClient {
         &mut self,
         mut readers: BTreeMap<(NamedPartition, i32), Vec<&str>>,
     ) -> Result<BTreeSet<(String, String)>, ClientError> {
-        let mut served = BTreeSet::new();
+        let (mut requests, mut layers) = (vec![], vec![]);
         // A request can name one group for each partition.
         loop {
             readers.retain(|_, groups| !groups.is_empty());
             let partitions = Vec::from_iter(readers.keys().cloned());
             let asked = BTreeMap::from_iter(
-                readers.iter_mut().filter_map(|((place, _), groups)| Some((place, groups.pop()?))),
+                readers.iter_mut().filter_map(|((place, _), groups)| Some((place.clone(), groups.pop()?))),
             );
             if asked.is_empty() {
-                return Ok(served);
+                break;
             }
             let fields = |place: &NamedPartition| {
                 BTreeMap::from([(tagged::IN_FLIGHT, Bytes::copy_from_slice(asked[place].as_bytes()))])
             };
-            for (place, found) in self.send_to_leaders(&partitions, OffsetAt::Start, &fields).await? {
+            let layer = requests_for(&partitions, OffsetAt::Start, &fields);
+            layers.push((asked, layer.len()));
+            requests.extend(layer);
+        }
+        let (mut responses, mut served) =
+            (self.call_each(i16::MAX, &requests).await.into_iter(), BTreeSet::new());
+        for (asked, count) in layers {
+            for (place, found) in partitions_in(responses.by_ref().take(count))? {
                 let field = found.unknown_tagged_fields.get(&tagged::IN_FLIGHT);
                 if field.is_some_and(|field| tagged::decode_numbers(field).nth(1) == Some(1)) {
                     served.extend(asked.get(&place).map(|group| (place.0.clone(), group.to_string())));
                 }
             }
         }
+        Ok(served)
     }
 
     /// The deduplication ids that the leader of a FIFO queue remembers, and the duplicates that its broker has dropped.
@@ -217,9 +251,6 @@ impl ClusterClient {
         partitions: &[(NamedPartition, i32)],
         at: OffsetAt,
     ) -> Result<BTreeMap<NamedPartition, Result<i64, ErrorCode>>, ClientError> {
-        fn no_fields(_: &NamedPartition) -> BTreeMap<i32, Bytes> {
-            BTreeMap::new()
-        }
         let found = self.send_to_leaders(partitions, at, &no_fields).await?.into_iter();
         Ok(found
             .map(|(place, it)| (place, ErrorCode::from_code(it.error_code).map_or(Ok(it.offset), Err)))
@@ -245,37 +276,7 @@ impl ClusterClient {
         at: OffsetAt,
         fields: &impl Fn(&NamedPartition) -> BTreeMap<i32, Bytes>,
     ) -> Result<Vec<(NamedPartition, ListOffsetsPartitionResponse)>, ClientError> {
-        let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
-        for (place, leader) in partitions {
-            let mut asked = ListOffsetsPartition::default()
-                .with_partition_index(place.1)
-                .with_current_leader_epoch(-1)
-                .with_timestamp(at.timestamp());
-            asked.unknown_tagged_fields = fields(place);
-            by_leader.entry(*leader).or_default().entry(&place.0).or_default().push(asked);
-        }
-        let mut requests = vec![];
-        for (leader, topics) in by_leader {
-            let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
-                let name = TopicName(StrBytes::from_string(name.to_owned()));
-                ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
-            };
-            let request = ListOffsetsRequest::default()
-                .with_replica_id(BrokerId(-1))
-                .with_isolation_level(i8::from(at == OffsetAt::StableEnd))
-                .with_topics(topics.into_iter().map(topic).collect())
-                .with_timeout_ms(TIMEOUT_MS);
-            requests.push((leader, request));
-        }
-        let mut found = vec![];
-        for response in self.call_each(i16::MAX, &requests).await {
-            for topic in response?.topics {
-                for partition in topic.partitions {
-                    found.push(((topic.name.to_string(), partition.partition_index), partition));
-                }
-            }
-        }
-        Ok(found)
+        partitions_in(self.call_each(i16::MAX, &requests_for(partitions, at, fields)).await)
     }
 
     /// Deletes the records of partitions before these offsets. Returns the new log start offsets.
@@ -324,6 +325,55 @@ impl ClusterClient {
     }
 }
 
+fn no_fields(_: &NamedPartition) -> BTreeMap<i32, Bytes> {
+    BTreeMap::new()
+}
+
+/// One for each leader.
+fn requests_for(
+    partitions: &[(NamedPartition, i32)],
+    at: OffsetAt,
+    fields: &impl Fn(&NamedPartition) -> BTreeMap<i32, Bytes>,
+) -> Vec<(i32, ListOffsetsRequest)> {
+    let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
+    for (place, leader) in partitions {
+        let mut asked = ListOffsetsPartition::default()
+            .with_partition_index(place.1)
+            .with_current_leader_epoch(-1)
+            .with_timestamp(at.timestamp());
+        asked.unknown_tagged_fields = fields(place);
+        by_leader.entry(*leader).or_default().entry(&place.0).or_default().push(asked);
+    }
+    let mut requests = vec![];
+    for (leader, topics) in by_leader {
+        let topic = |(name, partitions): (&str, Vec<ListOffsetsPartition>)| {
+            let name = TopicName(StrBytes::from_string(name.to_owned()));
+            ListOffsetsTopic::default().with_name(name).with_partitions(partitions)
+        };
+        let request = ListOffsetsRequest::default()
+            .with_replica_id(BrokerId(-1))
+            .with_isolation_level(i8::from(at == OffsetAt::StableEnd))
+            .with_topics(topics.into_iter().map(topic).collect())
+            .with_timeout_ms(TIMEOUT_MS);
+        requests.push((leader, request));
+    }
+    requests
+}
+
+fn partitions_in(
+    responses: impl IntoIterator<Item = Result<ListOffsetsResponse, ClientError>>,
+) -> Result<Vec<(NamedPartition, ListOffsetsPartitionResponse)>, ClientError> {
+    let mut found = vec![];
+    for response in responses {
+        for topic in response?.topics {
+            for partition in topic.partitions {
+                found.push(((topic.name.to_string(), partition.partition_index), partition));
+            }
+        }
+    }
+    Ok(found)
+}
+
 /// The partitions of each topic are adjacent.
 fn deletion_request(
     partitions: &[(NamedPartition, i32)],
@@ -346,7 +396,6 @@ mod tests {
     use super::*;
     use crate::scripted_broker::{ScriptedRequest, client_of};
     use common::types::ErrorCode;
-    use transport::messages::ListOffsetsResponse;
     use transport::messages::list_offsets_response::ListOffsetsTopicResponse;
     use transport::wire::text;
 
@@ -357,6 +406,10 @@ mod tests {
         } else {
             ListOffsetsPartitionResponse::default().with_offset(7)
         };
+        respond(request, partition)
+    }
+
+    fn respond(request: &ScriptedRequest, partition: ListOffsetsPartitionResponse) -> Option<Bytes> {
         let topic = ListOffsetsTopicResponse::default()
             .with_name(TopicName(text("t")))
             .with_partitions(vec![partition]);
@@ -368,5 +421,21 @@ mod tests {
         let place = ("t".to_owned(), 0);
         let found = client_of(new_leader).await.offsets(&[(place.clone(), 1)], OffsetAt::End).await.unwrap();
         assert_eq!(found, [(place, 7)].into());
+    }
+
+    /// Each offset is the number of its request. The second request fails.
+    #[tokio::test(start_paused = true)]
+    async fn offsets_after_a_repeated_one_are_not_older() {
+        let mut client = client_of(|request| {
+            let code = if request.number == 1 { ErrorCode::NotLeaderOrFollower.code() } else { 0 };
+            let partition = ListOffsetsPartitionResponse::default().with_offset(request.number as i64);
+            respond(request, partition.with_error_code(code))
+        })
+        .await;
+        let (place, all) = (("t".to_owned(), 0), [OffsetAt::Start, OffsetAt::End, OffsetAt::StableEnd]);
+        for expected in [[0, 3, 4], [5, 6, 7]] {
+            let found = client.offsets_at(&[(place.clone(), 1)], all).await.unwrap();
+            assert_eq!(found.map(|offsets| offsets[&place]), expected);
+        }
     }
 }

@@ -66,11 +66,11 @@ impl QueueInventory {
         names: &[String],
     ) -> Result<OwnSettings, ClientError> {
         let mut found = OwnSettings::new();
-        for (name, configs) in cluster.each_config(owner, names).await? {
+        for (name, configs) in cluster.each_own_config(owner, names).await? {
             match configs {
                 Ok(configs) => {
-                    let own = configs.into_iter().filter(|config| config.source.is_own(owner, false));
-                    found.insert(name, Arc::new(own.filter_map(|it| Some((it.name, it.value?))).collect()));
+                    let own = configs.into_iter().filter_map(|it| Some((it.name, it.value?)));
+                    found.insert(name, Arc::new(own.collect()));
                 }
                 Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
                 Err(error) => _ = self.gap.get_or_insert(error),

@@ -2,20 +2,22 @@
 
 use super::acls::{AclOperation, AclTarget};
 use super::cluster::{ClusterClient, Destination};
+use super::cluster_topics::{ClusterTopic, no_leader};
 use super::error::ClientError;
 use super::groups::{id, subject};
+use super::retries::{FAILOVER_TIME, RetryBudget};
 use bytes::Bytes;
 use common::types::NamedPartition;
 use common::types::{
     DISCARD, ErrorCode, GivenUpIndex, GivenUpRange, LIST_GIVEN_UP, REOPEN, RedriveSource, Uuid,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use storage::kafka_uuid;
 use transport::messages::share_acknowledge_request::{
     AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch,
 };
-use transport::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use transport::messages::{ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest};
 use transport::wire::{tagged, text};
 
 /// The epoch of a request that ends its session.
@@ -42,6 +44,9 @@ pub struct GivenUpList {
     pub spans: Vec<(RangeInclusive<i64>, i64)>,
 }
 
+/// Partitions, each with the id of its topic.
+pub type IdentifiedPartitions = BTreeMap<NamedPartition, Uuid>;
+pub type PartitionOutcomes<T> = BTreeMap<NamedPartition, Result<T, ClientError>>;
 /// The tagged fields of a partition in a response.
 type ReplyFields = BTreeMap<i32, Bytes>;
 
@@ -92,7 +97,7 @@ impl RedriveOutcome {
 
 impl ClusterClient {
     /// Has a share group deliver the failed records among runs of offsets again, as if they were new. The runs are in
-    /// ascending order. `None` if the leader reports no numbers.
+    /// ascending order.
     pub async fn reopen_runs(
         &mut self,
         group: &str,
@@ -100,81 +105,108 @@ impl ClusterClient {
         place: &NamedPartition,
         runs: &[RangeInclusive<i64>],
     ) -> Result<RedriveOutcome, ClientError> {
-        let batches = || runs.iter().map(|run| batch(*run.start(), *run.end(), REOPEN)).collect();
-        let outcome =
-            self.retry(async |client| client.acknowledge_once(group, topic, place, batches()).await).await;
-        let numbers = outcome.map_err(|error| explained(group, error))?;
+        let batches = Vec::from_iter(runs.iter().map(|run| batch(*run.start(), *run.end(), REOPEN)));
+        let mut replies = self.acknowledge_each(group, &[(place.clone(), topic)].into(), &batches).await;
+        let fields = replies.remove(place).transpose().map_err(|error| explained(group, error))?;
+        let numbers = numbers(&fields.unwrap_or_default(), tagged::REDRIVEN);
         let [changed, deleted, skipped] = numbers.first_chunk().copied().unwrap_or_default();
         Ok(RedriveOutcome { changed, deleted, skipped })
     }
 
-    /// `None` if the leader cannot list the records, as in Apache Kafka.
+    /// Omits the partitions whose leader cannot list the records, as in Apache Kafka.
     pub async fn list_given_up(
         &mut self,
         group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
-    ) -> Result<Option<GivenUpList>, ClientError> {
+        partitions: &IdentifiedPartitions,
+    ) -> Result<PartitionOutcomes<GivenUpList>, ClientError> {
+        if partitions.is_empty() {
+            return Ok(PartitionOutcomes::new());
+        }
         self.require(AclOperation::Read, AclTarget::Group, &[group.to_owned()]).await?;
-        self.require(AclOperation::Read, AclTarget::Topic, std::slice::from_ref(&place.0)).await?;
-        self.retry(async |client| {
-            let leader = client.leader(place).await?;
-            client.list_at(leader, group, topic, place).await
-        })
-        .await
-    }
-
-    async fn list_at(
-        &mut self,
-        leader: i32,
-        group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
-    ) -> Result<Option<GivenUpList>, ClientError> {
-        let all = vec![batch(0, i64::MAX - 1, LIST_GIVEN_UP)];
+        let forbidden = self
+            .forbidden(Destination::Any, (AclOperation::Read, AclTarget::Topic), &topics_of(partitions))
+            .await?;
+        let (mut asked, mut lists) = (partitions.clone(), PartitionOutcomes::new());
+        for (place, _) in asked.extract_if(.., |(topic, _), _| forbidden.contains(topic)) {
+            lists.insert(place.clone(), Err(AclTarget::Topic.denial(&place.0)));
+        }
         let unsupported =
             [ErrorCode::InvalidRequest, ErrorCode::InvalidRecordState, ErrorCode::UnsupportedVersion];
-        match self.acknowledge_at(leader, group, topic, place, all).await {
-            Err(error) if error.code().is_some_and(|code| unsupported.contains(&code)) => Ok(None),
-            fields => Ok(GivenUpList::of(&fields?)),
+        for (place, reply) in
+            self.acknowledge_each(group, &asked, &[batch(0, i64::MAX - 1, LIST_GIVEN_UP)]).await
+        {
+            match reply {
+                Err(error) if error.code().is_some_and(|code| unsupported.contains(&code)) => {}
+                reply => {
+                    lists.extend(reply.map(|it| GivenUpList::of(&it)).transpose().map(|list| (place, list)))
+                }
+            }
         }
+        Ok(lists)
     }
 
-    /// Discards one dead-lettered record of a share group, or all of them. Returns their number.
+    /// Discards one dead-lettered record of a share group in each partition, or all of them. Returns their numbers.
     pub async fn discard(
         &mut self,
         group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
+        partitions: &IdentifiedPartitions,
         offset: Option<i64>,
-    ) -> Result<i64, ClientError> {
-        let all = || vec![batch(offset.unwrap_or(0), offset.unwrap_or(i64::MAX - 1), DISCARD)];
-        let outcome =
-            self.retry(async |client| client.acknowledge_once(group, topic, place, all()).await).await;
-        let outcome = outcome.map_err(|error| explained(group, error))?;
-        Ok(outcome.first().copied().unwrap_or_default())
+    ) -> PartitionOutcomes<i64> {
+        let all = [batch(offset.unwrap_or(0), offset.unwrap_or(i64::MAX - 1), DISCARD)];
+        let count =
+            |fields: ReplyFields| numbers(&fields, tagged::REDRIVEN).first().copied().unwrap_or_default();
+        let replies = self.acknowledge_each(group, partitions, &all).await.into_iter();
+        replies
+            .map(|(place, reply)| (place, reply.map(count).map_err(|error| explained(group, error))))
+            .collect()
     }
 
-    /// Returns the numbers in the response.
-    async fn acknowledge_once(
+    /// Sends the same batches for each partition, and repeats them for those whose leader is moving.
+    async fn acknowledge_each(
         &mut self,
         group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
-        batches: Vec<AcknowledgementBatch>,
-    ) -> Result<Vec<i64>, ClientError> {
-        let leader = self.leader(place).await?;
-        Ok(numbers(&self.acknowledge_at(leader, group, topic, place, batches).await?, tagged::REDRIVEN))
+        partitions: &IdentifiedPartitions,
+        batches: &[AcknowledgementBatch],
+    ) -> PartitionOutcomes<ReplyFields> {
+        let (mut replies, mut open) = (PartitionOutcomes::new(), partitions.clone());
+        let mut budget = RetryBudget::new(FAILOVER_TIME);
+        while !open.is_empty() {
+            let names = topics_of(&open);
+            let found = self.each_topic(&names).await.unwrap_or_else(|error| vec![Err(error); names.len()]);
+            let leaders = BTreeMap::from_iter(found.iter().flatten().flat_map(ClusterTopic::known_leaders));
+            let topics = BTreeMap::from_iter(names.iter().zip(&found));
+            let mut by_leader = BTreeMap::<i32, IdentifiedPartitions>::new();
+            for (place, topic) in &open {
+                if let Some(leader) = leaders.get(place) {
+                    by_leader.entry(*leader).or_default().insert(place.clone(), *topic);
+                } else {
+                    let error = topics[&place.0].as_ref().err().cloned();
+                    replies.insert(place.clone(), Err(error.unwrap_or_else(|| no_leader(place))));
+                }
+            }
+            for (leader, own) in &by_leader {
+                match self.acknowledge_at(*leader, group, own, batches).await {
+                    Ok(response) => replies.extend(replies_in(response, own)),
+                    Err(error) => replies.extend(own.keys().map(|place| (place.clone(), Err(error.clone())))),
+                }
+            }
+            open.retain(|place, _| {
+                budget.allows_retry() && replies[place].as_ref().is_err_and(ClientError::is_transient)
+            });
+            if !open.is_empty() {
+                budget.wait().await;
+            }
+        }
+        replies
     }
 
     async fn acknowledge_at(
         &mut self,
         leader: i32,
         group: &str,
-        topic: Uuid,
-        place: &NamedPartition,
-        batches: Vec<AcknowledgementBatch>,
-    ) -> Result<ReplyFields, ClientError> {
+        partitions: &IdentifiedPartitions,
+        batches: &[AcknowledgementBatch],
+    ) -> Result<ShareAcknowledgeResponse, ClientError> {
         let leader = Destination::Broker(leader);
         // Acknowledgements need a session, which ends with them.
         let member = text(kafka_uuid::encode(kafka_uuid::fresh()));
@@ -182,25 +214,43 @@ impl ClusterClient {
             ShareFetchRequest::default().with_group_id(Some(id(group))).with_member_id(Some(member.clone()));
         let opened = self.call(leader, i16::MAX, &open).await?;
         ClientError::check(&subject(group), opened.error_code, opened.error_message.as_deref())?;
-        let partition = AcknowledgePartition::default()
-            .with_partition_index(place.1)
-            .with_acknowledgement_batches(batches);
-        let topic = AcknowledgeTopic::default().with_topic_id(topic).with_partitions(vec![partition]);
-        let reopen = ShareAcknowledgeRequest::default()
+        let mut topics = BTreeMap::<Uuid, Vec<AcknowledgePartition>>::new();
+        for ((_, index), topic) in partitions {
+            let partition = AcknowledgePartition::default().with_partition_index(*index);
+            topics.entry(*topic).or_default().push(partition.with_acknowledgement_batches(batches.to_vec()));
+        }
+        let topic =
+            |(id, partitions)| AcknowledgeTopic::default().with_topic_id(id).with_partitions(partitions);
+        let request = ShareAcknowledgeRequest::default()
             .with_group_id(Some(id(group)))
             .with_member_id(Some(member))
             .with_share_session_epoch(FINAL_EPOCH)
-            .with_topics(vec![topic]);
-        let response = self.call(leader, i16::MAX, &reopen).await?;
+            .with_topics(topics.into_iter().map(topic).collect());
+        let response = self.call(leader, i16::MAX, &request).await?;
         ClientError::check(&subject(group), response.error_code, response.error_message.as_deref())?;
-        let subject = format!("partition {}-{}", place.0, place.1);
-        let mut fields = ReplyFields::new();
-        for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
-            ClientError::check(&subject, partition.error_code, partition.error_message.as_deref())?;
-            fields.extend(partition.unknown_tagged_fields.clone());
-        }
-        Ok(fields)
+        Ok(response)
     }
+}
+
+fn topics_of(partitions: &IdentifiedPartitions) -> Vec<String> {
+    BTreeSet::from_iter(partitions.keys().map(|(topic, _)| topic)).into_iter().cloned().collect()
+}
+
+fn replies_in(
+    response: ShareAcknowledgeResponse,
+    asked: &IdentifiedPartitions,
+) -> PartitionOutcomes<ReplyFields> {
+    let mut found = BTreeMap::new();
+    for topic in response.responses {
+        found.extend(topic.partitions.into_iter().map(|it| ((topic.topic_id, it.partition_index), it)));
+    }
+    let reply = |(place, topic): (&NamedPartition, &Uuid)| {
+        let partition = found.remove(&(*topic, place.1)).unwrap_or_default();
+        let subject = format!("partition {}-{}", place.0, place.1);
+        let checked = ClientError::check(&subject, partition.error_code, partition.error_message.as_deref());
+        (place.clone(), checked.map(|()| partition.unknown_tagged_fields))
+    };
+    asked.iter().map(reply).collect()
 }
 
 fn numbers(fields: &ReplyFields, tag: i32) -> Vec<i64> {

@@ -17,9 +17,10 @@ use super::connection::ClientConnection;
 use super::error::ClientError;
 use super::records::subject;
 use bytes::Bytes;
-use common::types::NamedPartition;
+use common::types::{ErrorCode, NamedPartition};
 use kafka_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
+use kafka_protocol::protocol::Request;
 use partition_queue::PartitionQueue;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::pending;
@@ -28,14 +29,18 @@ use storage::batch::{BatchBuilder, Header, Prepared, ProducerFields};
 use storage::compress::{Codec, Compression};
 use tokio::time::{Instant, sleep_until};
 use transport::wire::text;
+use uuid::Uuid;
 
-/// The newest version with topic names instead of topic ids.
-const PRODUCE: i16 = 12;
+const PRODUCE_BY_NAME: i16 = 12;
+/// The first version with topic ids (KIP-516).
+const PRODUCE_BY_ID: i16 = 13;
 const PRODUCE_TIMEOUT_MS: i32 = 30_000;
 /// Batches for share groups are small, so it takes many to fill a distant link.
 const MAX_IN_FLIGHT: usize = 100;
 /// A request gets no further batch beyond this size.
 const REQUEST_BYTES: usize = 2 << 20;
+/// Likewise for batches that their partitions' next ones wait for, so that the link is busy during that wait.
+const FIRST_REQUEST_BYTES: usize = 128 << 10;
 /// For all records that are not acknowledged. That fills a link of 20 ms at 400 MB/s.
 const BUFFER_BYTES: usize = 8 << 20;
 
@@ -103,6 +108,9 @@ pub struct BatchWriter<M> {
     /// The leaders with requests in flight. The cluster client has the other connections.
     pipelines: VecDeque<Pipeline>,
     events: Vec<WriteEvent<M>>,
+    /// Empty if topics are addressed by name.
+    ids: BTreeMap<String, Uuid>,
+    has_sent_names: bool,
 }
 
 #[derive(Debug)]
@@ -115,7 +123,25 @@ struct Pipeline {
 
 impl<M: Copy> BatchWriter<M> {
     pub fn new(options: WriterOptions) -> BatchWriter<M> {
-        BatchWriter { options, partitions: vec![], pipelines: VecDeque::new(), events: vec![] }
+        BatchWriter {
+            options,
+            partitions: vec![],
+            pipelines: VecDeque::new(),
+            events: vec![],
+            ids: BTreeMap::new(),
+            has_sent_names: false,
+        }
+    }
+
+    /// Makes leaders refuse a topic that was recreated, like one that does not exist. Needs the ids of all topics.
+    #[must_use]
+    pub fn with_ids(self, ids: BTreeMap<String, Uuid>) -> BatchWriter<M> {
+        BatchWriter { ids, ..self }
+    }
+
+    /// Whether a batch may have gone to a recreated topic: there are no ids, or a leader is older than Kafka 4.1.
+    pub fn has_sent_names(&self) -> bool {
+        self.has_sent_names
     }
 
     /// Returns its index. The partitions of a topic must be added one after the other. With
@@ -275,9 +301,13 @@ impl<M: Copy> BatchWriter<M> {
     /// Returns whether a request was sent.
     fn send_next(&mut self, pipeline: &mut Pipeline, now: Instant) -> bool {
         let (mut topics, mut members, mut bytes) = (Vec::<TopicProduceData>::new(), vec![], 0);
+        let mut limit = REQUEST_BYTES;
         for (index, queue) in self.partitions.iter_mut().enumerate() {
-            if bytes >= REQUEST_BYTES || queue.ready_for(now) != Some(pipeline.leader) {
+            if bytes >= limit || queue.ready_for(now) != Some(pipeline.leader) {
                 continue;
+            }
+            if !queue.is_known(now) {
+                limit = FIRST_REQUEST_BYTES;
             }
             let batch = match queue.next_batch() {
                 Ok(batch) => batch,
@@ -296,6 +326,7 @@ impl<M: Copy> BatchWriter<M> {
                 None => topics.push(
                     TopicProduceData::default()
                         .with_name(TopicName(text(&queue.place.0)))
+                        .with_topic_id(self.ids.get(&queue.place.0).copied().unwrap_or_default())
                         .with_partition_data(vec![data]),
                 ),
             }
@@ -307,7 +338,12 @@ impl<M: Copy> BatchWriter<M> {
             .with_acks(-1)
             .with_timeout_ms(PRODUCE_TIMEOUT_MS)
             .with_topic_data(topics);
-        if let Err(error) = pipeline.connection.send(PRODUCE, &request) {
+        let has_ids =
+            !self.ids.is_empty() && pipeline.connection.newest_version(ProduceRequest::KEY) >= PRODUCE_BY_ID;
+        self.has_sent_names |= !has_ids;
+        if let Err(error) =
+            pipeline.connection.send(if has_ids { PRODUCE_BY_ID } else { PRODUCE_BY_NAME }, &request)
+        {
             self.settle(members, |_| Err(error.clone()));
             return false;
         }
@@ -325,7 +361,7 @@ impl<M: Copy> BatchWriter<M> {
         match response {
             Ok(response) => {
                 let members = pipeline.requests.pop_front().unwrap_or_default();
-                self.settle(members, outcomes(&response));
+                self.settle(members, outcomes(&self.with_names(response)));
                 self.keep(cluster, pipeline);
             }
             Err(error) => {
@@ -333,6 +369,20 @@ impl<M: Copy> BatchWriter<M> {
                 self.settle(pipeline.requests.into_iter().flatten().collect(), |_| Err(error.clone()));
             }
         }
+    }
+
+    fn with_names(&self, mut response: ProduceResponse) -> ProduceResponse {
+        for topic in &mut response.responses {
+            if let Some((name, _)) = self.ids.iter().find(|(_, id)| **id == topic.topic_id) {
+                topic.name = TopicName(text(name));
+            }
+            for partition in &mut topic.partition_responses {
+                if partition.error_code == ErrorCode::UnknownTopicId.code() {
+                    partition.error_code = ErrorCode::UnknownTopicOrPartition.code();
+                }
+            }
+        }
+        response
     }
 
     fn keep(&mut self, cluster: &mut ClusterClient, pipeline: Pipeline) {

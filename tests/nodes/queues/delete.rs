@@ -66,3 +66,16 @@ fn a_deletion_spares_everything_that_has_another_use() {
     prints(&user, "queue delete failed --yes", &["dlq.failed 0 keep group tickets reads it"]);
     assert_eq!(user.drave("topic list").ok(), "dlq.failed\t1\t1\ndlq.jobs\t1\t1\n");
 }
+
+#[test]
+fn a_job_whose_dead_letter_is_deleted_awaits_no_redrive() {
+    let (cluster, user) = start(&[]);
+    user.drave("queue create jobs --group workers").ok();
+    produce(&user, "bad\n");
+    let mut worker = member(&cluster, &user);
+    assert_eq!(worker.receive(1), [0]);
+    worker.acknowledge(REJECT, &[0]);
+    user.await_text("queue show jobs", "1 not yet redriven");
+    user.drave("topic empty dlq.jobs --yes").ok();
+    user.await_text("queue show jobs", "0 not yet redriven");
+}

@@ -5,6 +5,7 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
 use std::cmp::Reverse;
 
 #[derive(Clone, Debug, Args)]
@@ -32,8 +33,13 @@ impl ClientArgs {
         let mut screen = Screen::Terminal(self.cluster.output);
         let mut clients = vec![];
         let mut silent = vec![];
-        for node in cluster.brokers.keys().copied().collect::<Vec<_>>() {
-            let found = cluster.busiest_connections(node, count, screen.prints_tables()).await;
+        let (nodes, has_tables) = (Vec::from_iter(cluster.brokers.keys().copied()), screen.prints_tables());
+        let mut asked = vec![];
+        for &node in &nodes {
+            let mut lane = cluster.lane();
+            asked.push(async move { lane.busiest_connections(node, count, has_tables).await });
+        }
+        for (node, found) in nodes.into_iter().zip(join_all(asked).await) {
             if found.as_ref().is_err_and(|error| error.is_outage()) {
                 silent.push(node);
                 continue;

@@ -128,6 +128,7 @@ impl ConsumeArgs {
             commits: true,
             committed: !self.uncommitted,
             is_strict: false,
+            described: None,
         };
         reading.check_positions(&mut cluster).await?;
         if reading.from == Position::End && reading.until.is_some() && reading.group.is_none() {

@@ -366,14 +366,11 @@ async fn may_have_pending(cluster: &mut ClusterClient, topic: &str) -> Result<bo
     let found = cluster.topics(&[topic.to_owned()]).await?;
     let partitions = found.iter().map(ClusterTopic::leaders).collect::<Result<Vec<_>, _>>()?.concat();
     let Some(first) = partitions.first() else { return Ok(false) };
-    if cluster.is_schedule(first).await? {
-        for partition in &partitions {
-            if may_have_records(cluster, partition).await? {
-                return Ok(true);
-            }
-        }
+    if !cluster.is_schedule(first).await? {
+        return Ok(false);
     }
-    Ok(false)
+    let check = async |lane: &mut ClusterClient, partition| may_have_records(lane, &partition).await;
+    Ok(cluster.in_lanes(partitions, check).await?.contains(&true))
 }
 
 /// Shows the effect of a new number of partitions, and ends the plan.
@@ -408,7 +405,7 @@ async fn plan(
     let dependents = TopicDependents::find(cluster, &names).await;
     for (topic, count) in topics.iter().zip(record_counts(cluster, topics).await) {
         screen.tell(contents(topic, count))?;
-        for warning in dependents.warnings(cluster, &topic.name, count == Some(0)).await {
+        for warning in dependents.warnings(&topic.name, count == Some(0)) {
             screen.warn(format!("warning: {warning}"))?;
         }
     }

@@ -76,6 +76,7 @@ impl ToolOptions for ConsumerOptions {
         let reading = RecordSelection {
             decoder: None,
             topics: &topics,
+            described: None,
             partition: self.partition,
             from,
             until: None,

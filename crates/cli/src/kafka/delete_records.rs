@@ -4,6 +4,7 @@ use super::{ConnectionOptions, ToolOptions, check_unique, check_version, json_ve
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;
+use client::ClusterClient;
 use common::types::counted;
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -54,10 +55,12 @@ impl ToolOptions for DeleteOptions {
         writeln!(out, "Executing records delete operation")?;
         let mut results = String::new();
         let mut failed = 0;
-        for OffsetEntry { topic, partition, offset } in file.partitions {
-            let place = (topic.clone(), partition);
-            let outcome = cluster.delete_records(&BTreeMap::from_iter([(place.clone(), offset)])).await;
-            let start = outcome.map(|starts| starts.get(&place).copied());
+        let delete = async |lane: &mut ClusterClient, OffsetEntry { topic, partition, offset }| {
+            let place = (topic, partition);
+            let outcome = lane.delete_records(&BTreeMap::from_iter([(place.clone(), offset)])).await;
+            Ok::<_, CommandError>((outcome.map(|starts| starts.get(&place).copied()), place))
+        };
+        for (start, (topic, partition)) in cluster.in_lanes(file.partitions, delete).await? {
             failed += usize::from(!matches!(start, Ok(Some(_))));
             let outcome = match start {
                 Ok(Some(start)) => format!("low_watermark: {start}"),

@@ -179,11 +179,13 @@ impl ReassignOptions {
         writeln!(stdout(), "{warning}")?;
         if let Some(rate) = self.throttle {
             let throttled = throttled_replicas(file, current, moving);
+            let mut changes = vec![];
             for (topic, replicas) in &throttled {
                 let lists = replicas.each_ref().map(|list| Vec::from_iter(list.iter().cloned()).join(","));
                 let values: Vec<_> = THROTTLED_REPLICAS.map(str::to_owned).into_iter().zip(lists).collect();
-                cluster.set_configs(ConfigOwner::Topic, topic, &values, &[]).await?;
+                changes.push((topic.to_string(), values));
             }
+            cluster.set_configs_of_topics(&changes, &[]).await?;
             let broker = |replica: &String| replica.split_once(':').map(|(_, id)| id.to_owned());
             let brokers: BTreeSet<_> = throttled.values().flatten().flatten().filter_map(broker).collect();
             let values = REPLICATION_RATES.map(|key| (key.to_owned(), rate.to_string()));
@@ -412,10 +414,8 @@ async fn clear_throttles(cluster: &mut ClusterClient, file: &AssignmentFile) -> 
         plural(topics.len()),
         topics.join(",")
     )?;
-    for topic in &topics {
-        cluster.set_configs(ConfigOwner::Topic, topic, &[], &THROTTLED_REPLICAS.map(str::to_owned)).await?;
-    }
-    Ok(())
+    let changes = Vec::from_iter(topics.iter().map(|topic| (topic.to_string(), vec![])));
+    Ok(cluster.set_configs_of_topics(&changes, &THROTTLED_REPLICAS.map(str::to_owned)).await?)
 }
 
 async fn list(cluster: &mut ClusterClient) -> Result<(), CommandError> {

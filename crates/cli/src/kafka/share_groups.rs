@@ -108,21 +108,26 @@ impl ShareGroupsOptions {
     }
 
     async fn describe(&self, cluster: &mut ClusterClient) -> Result<(), CommandError> {
-        let groups = BTreeSet::from_iter(self.groups.names(cluster.share_groups()).await?);
+        let groups = self.groups.names(cluster.share_groups()).await?;
         // An unknown group fails before the first one is printed.
         let mut described = vec![];
-        for name in &groups {
-            let group = cluster.share_group(name).await?;
-            described.push((name, group.ok_or_else(|| CommandError::NotFound(not_found(name)))?));
+        for (name, group) in cluster.describe_share_groups(&groups).await {
+            described.push((group?.ok_or_else(|| CommandError::NotFound(not_found(&name)))?, name));
         }
-        for (name, group) in described {
+        let has_offsets = !self.view.members && self.view.state.is_none();
+        let mut known = cluster.shared_offsets_of(if has_offsets { &groups } else { &[] }).await;
+        for (group, name) in &described {
             let is_empty = group.members.is_empty();
             let table = if self.view.members {
-                members(name, &group, self.view.verbose)
+                members(name, group, self.view.verbose)
             } else if self.view.state.is_some() {
-                state(cluster, name, &group, self.view.verbose)
+                state(cluster, name, group, self.view.verbose)
             } else {
-                offsets(name, &cluster.complete_shared_offsets(name).await?, self.view.verbose)
+                let read = match known.remove(name) {
+                    Some(Ok(read)) if read.values().all(|partition| partition.error.is_none()) => read,
+                    _ => cluster.complete_shared_offsets(name).await?,
+                };
+                offsets(name, &read, self.view.verbose)
             };
             if is_empty && (self.view.members || self.view.state.is_some()) {
                 tell_apart(&format!("Share group '{name}' has no active members."))?;

@@ -103,25 +103,29 @@ impl StreamsGroupsOptions {
     }
 
     async fn describe(&self, cluster: &mut ClusterClient, groups: &[String]) -> Result<(), CommandError> {
-        for name in groups {
-            let group = cluster.streams_group(name).await?;
-            let group = group.ok_or_else(|| CommandError::NotFound(format!("Group {name} not found.")))?;
-            let is_empty = group.members.is_empty();
-            if is_empty && self.view.state.is_some() {
-                writeln!(stdout(), "\nError: Streams group '{name}' has no active members.")?;
-            }
-            let table = if self.view.state.is_some() {
-                state(cluster, name, &group, self.view.verbose)
-            } else if is_empty {
-                continue;
-            } else if self.view.members {
-                members(name, &group, self.view.verbose)
-            } else {
-                offsets(cluster, name, &group, self.view.verbose).await?
-            };
-            writeln!(stdout(), "{table}")?;
+        let describe = async |lane: &mut ClusterClient, name: String| {
+            Ok::<_, CommandError>(self.description(lane, &name).await)
+        };
+        for text in cluster.in_lanes(groups.to_vec(), describe).await? {
+            write!(stdout(), "{}", text?)?;
         }
         Ok(())
+    }
+
+    async fn description(&self, cluster: &mut ClusterClient, name: &str) -> Result<String, CommandError> {
+        let group = cluster.streams_group(name).await?;
+        let group = group.ok_or_else(|| CommandError::NotFound(format!("Group {name} not found.")))?;
+        let (verbose, is_empty) = (self.view.verbose, group.members.is_empty());
+        Ok(match self.view.state {
+            Some(_) if is_empty => {
+                let table = state(cluster, name, &group, verbose);
+                format!("\nError: Streams group '{name}' has no active members.\n{table}\n")
+            }
+            Some(_) => format!("{}\n", state(cluster, name, &group, verbose)),
+            None if is_empty => String::new(),
+            None if self.view.members => format!("{}\n", members(name, &group, verbose)),
+            None => format!("{}\n", offsets(cluster, name, &group, verbose).await?),
+        })
     }
 
     async fn delete(&self, cluster: &mut ClusterClient, named: Vec<String>) -> Result<(), CommandError> {

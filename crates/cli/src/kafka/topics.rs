@@ -137,12 +137,13 @@ impl ToolOptions for TopicsOptions {
         match self.partitions {
             _ if self.delete => delete(&mut cluster, &names, false).await?,
             Some(count) if self.alter => {
-                let mut outcomes = ItemOutcomes::default();
-                for topic in &topics {
-                    let assignment =
-                        self.replica_assignment.as_ref().map(|assignment| assignment.0.as_slice());
+                let assignment = self.replica_assignment.as_ref().map(|assignment| assignment.0.as_slice());
+                let extend = async |lane: &mut ClusterClient, topic: ClusterTopic| {
                     let added = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
-                    let outcome = add_partitions(&mut cluster, &topic.name, count, added).await;
+                    Ok::<_, CommandError>(add_partitions(lane, &topic.name, count, added).await)
+                };
+                let mut outcomes = ItemOutcomes::default();
+                for (topic, outcome) in topics.iter().zip(cluster.in_lanes(topics.clone(), extend).await?) {
                     outcomes.add(format!("topic {}", topic.name), outcome);
                 }
                 outcomes.finish("altered")?;

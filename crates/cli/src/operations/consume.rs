@@ -18,7 +18,7 @@ use super::search::RecordFilter;
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::record_lines::PartTypes;
-use client::{ClusterClient, ConsumedRecord, NamedPartition};
+use client::{ClusterClient, ClusterTopic, ConsumedRecord, NamedPartition};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -27,6 +27,8 @@ use std::time::Duration;
 #[derive(Clone)]
 pub(crate) struct RecordSelection<'a> {
     pub topics: &'a [String],
+    /// The same topics, if the caller has just asked for them.
+    pub described: Option<&'a [ClusterTopic]>,
     /// `None` for all.
     pub partition: Option<i32>,
     pub from: Position,

@@ -39,32 +39,48 @@ pub async fn lag(
     group: &str,
 ) -> Result<(ConsumerGroup, Vec<GroupLagRow>), ClientError> {
     let group = cluster.group(group).await?;
-    let mut owners = BTreeMap::new();
-    for member in &group.members {
-        owners.extend(member.partitions.iter().map(|partition| (partition, member)));
-    }
-    let partitions: BTreeSet<&NamedPartition> =
-        group.committed.keys().chain(owners.keys().copied()).collect();
-    let leaders = leaders_of(cluster, &partitions).await?;
-    let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
-    let leaders: BTreeMap<NamedPartition, i32> = leaders.into_iter().collect();
-    let rows = partitions.into_iter().map(|place| GroupLagRow {
-        place: place.clone(),
-        leader: leaders.get(place).copied(),
-        committed: group.committed.get(place).copied(),
-        end: ends.get(place).copied(),
-        owner: owners.get(place).map(|member| (*member).clone()),
-    });
-    let rows = rows.collect();
+    let rows = lag_of_each(cluster, &[&group]).await?.remove(0);
     Ok((group, rows))
 }
 
-/// The leaders of these partitions. Deleted topics and offline partitions have none.
+/// The rows of [`lag`] for each group.
+pub async fn lag_of_each(
+    cluster: &mut ClusterClient,
+    groups: &[&ConsumerGroup],
+) -> Result<Vec<Vec<GroupLagRow>>, ClientError> {
+    let owners = Vec::from_iter(groups.iter().map(|group| owners_in(group)));
+    let leaders =
+        leaders_of(cluster, &BTreeSet::from_iter(owners.iter().flat_map(BTreeMap::keys).copied())).await?;
+    let ends = cluster.offsets(&leaders, OffsetAt::End).await?;
+    let leaders: BTreeMap<NamedPartition, i32> = leaders.into_iter().collect();
+    let mut all = vec![];
+    for (group, owners) in groups.iter().zip(owners) {
+        all.push(Vec::from_iter(owners.into_iter().map(|(place, owner)| GroupLagRow {
+            place: place.clone(),
+            leader: leaders.get(place).copied(),
+            committed: group.committed.get(place).copied(),
+            end: ends.get(place).copied(),
+            owner: owner.cloned(),
+        })));
+    }
+    Ok(all)
+}
+
+fn owners_in(group: &ConsumerGroup) -> BTreeMap<&NamedPartition, Option<&GroupConsumer>> {
+    let mut owners = BTreeMap::from_iter(group.committed.keys().map(|place| (place, None)));
+    for member in &group.members {
+        owners.extend(member.partitions.iter().map(|place| (place, Some(member))));
+    }
+    owners
+}
+
+/// The leaders of these partitions. Deleted and forbidden topics and offline partitions have none.
 pub async fn leaders_of(
     cluster: &mut ClusterClient,
     partitions: &BTreeSet<&NamedPartition>,
 ) -> Result<Vec<(NamedPartition, i32)>, ClientError> {
-    let topics = cluster.all_topics().await?;
+    let names = BTreeSet::from_iter(partitions.iter().map(|(topic, _)| topic.clone()));
+    let topics = cluster.visible_topics(Vec::from_iter(names)).await?;
     let leaders = topics.iter().flat_map(ClusterTopic::known_leaders);
     Ok(leaders.filter(|(place, _)| partitions.contains(place)).collect())
 }

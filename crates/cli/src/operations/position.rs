@@ -119,8 +119,7 @@ impl Position {
         partitions: &[(NamedPartition, i32)],
         wanted: impl Fn(&NamedPartition, i64) -> i64,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
-        let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
-        let mut offsets = cluster.offsets(partitions, OffsetAt::End).await?;
+        let [starts, mut offsets] = cluster.offsets_at(partitions, [OffsetAt::Start, OffsetAt::End]).await?;
         for (partition, end) in &mut offsets {
             let start = starts.get(partition).copied().unwrap_or(0).min(*end);
             *end = wanted(partition, *end).clamp(start, *end);

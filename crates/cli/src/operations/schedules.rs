@@ -73,16 +73,27 @@ pub(crate) async fn schedule_role(
     cluster: &mut ClusterClient,
     partitions: &[(NamedPartition, i32)],
 ) -> Result<ScheduleRole, ClientError> {
+    let Some(((topic, _), _)) = partitions.first() else { return Ok(ScheduleRole::None) };
+    let settings = DescribedSettings::of(cluster, topic).await?;
+    schedule_role_with(cluster, partitions, settings.as_ref().map(|it| &it.0)).await
+}
+
+/// Like [`schedule_role`]. `settings` are those of the topic, if the user may see them.
+pub(crate) async fn schedule_role_with(
+    cluster: &mut ClusterClient,
+    partitions: &[(NamedPartition, i32)],
+    settings: Option<&BTreeMap<String, String>>,
+) -> Result<ScheduleRole, ClientError> {
     let Some(first @ ((topic, _), _)) = partitions.first() else { return Ok(ScheduleRole::None) };
-    if let Some(settings) = DescribedSettings::of(cluster, topic).await? {
-        if let Some(target) = schedule_target(&settings.0) {
-            return Ok(if is_schedule_paused(&settings.0) {
+    if let Some(settings) = settings {
+        if let Some(target) = schedule_target(settings) {
+            return Ok(if is_schedule_paused(settings) {
                 ScheduleRole::Paused
             } else {
                 ScheduleRole::Delivering { target: Some(target.into()) }
             });
         }
-        if TopicPolicy::of_values(&settings.0).has(TopicFeature::Compaction) {
+        if TopicPolicy::of_values(settings).has(TopicFeature::Compaction) {
             return Ok(ScheduleRole::None);
         }
     } else if cluster.is_schedule(first).await? {
@@ -159,8 +170,7 @@ impl Log {
         cluster: &mut ClusterClient,
         partitions: &[(NamedPartition, i32)],
     ) -> Result<Vec<Log>, ClientError> {
-        let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
-        let ends = cluster.offsets(partitions, OffsetAt::End).await?;
+        let [starts, ends] = cluster.offsets_at(partitions, [OffsetAt::Start, OffsetAt::End]).await?;
         let log = |(place, leader): &(NamedPartition, i32)| {
             let [next, end] = [&starts, &ends].map(|offsets| offsets.get(place).copied().unwrap_or(0));
             Log { place: place.clone(), leader: *leader, next, end }
@@ -177,24 +187,30 @@ impl Log {
         logs.retain(|log| log.next < log.end);
         let mut possible = vec![];
         for logs in logs.chunks(PROBED_AT_ONCE) {
-            let probes = logs.iter().flat_map(|log| {
-                [log.next, log.next.max(log.end - TAIL)].map(|offset| (log.place.clone(), log.leader, offset))
-            });
-            let fetched = cluster.optional().fetch_each(&Vec::from_iter(probes), PROBE_BYTES).await;
-            let is_ordinary = |log: &Log, [first, tail]: &[Result<Vec<RawBatch>, ClientError>; 2]| {
-                let (Ok(first), Ok(tail)) = (first, tail) else { return false };
-                let reaches_end = tail.last().is_some_and(|last| last.header.next_offset() >= log.end);
-                reaches_end
-                    && !first.is_empty()
-                    && are_ordinary(first, log.next)
-                    && are_ordinary(tail, log.next)
-            };
-            let probed = logs.iter().zip(fetched.as_chunks().0);
-            possible.extend(
-                probed.filter(|(log, batches)| !is_ordinary(log, batches)).map(|(log, _)| log.clone()),
-            );
+            let probes = logs
+                .iter()
+                .flat_map(|log| log.probed().map(|offset| (log.place.clone(), log.leader, offset)));
+            let mut fetched =
+                cluster.optional().fetch_each(&Vec::from_iter(probes), PROBE_BYTES).await.into_iter();
+            for log in logs {
+                let probed = Vec::from_iter(
+                    fetched.by_ref().take(log.probed().count()).map(Result::unwrap_or_default),
+                );
+                let last = probed.last().and_then(|tail| tail.last());
+                let reaches_end = last.is_some_and(|last| last.header.next_offset() >= log.end);
+                if !reaches_end
+                    || !probed.iter().all(|batches| !batches.is_empty() && are_ordinary(batches, log.next))
+                {
+                    possible.push(log.clone());
+                }
+            }
         }
         Ok(possible)
+    }
+
+    /// The start, and the tail unless that is the whole log.
+    fn probed(&self) -> impl Iterator<Item = i64> {
+        [self.next].into_iter().chain(Some(self.end - TAIL).filter(|tail| *tail > self.next))
     }
 
     /// The next batches. `None` at the end.

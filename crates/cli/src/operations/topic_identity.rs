@@ -1,7 +1,8 @@
 //! Detects that a topic was deleted and recreated while a command addressed it by name.
 
 use crate::terminal::error::CommandError;
-use client::{ClusterClient, ClusterTopic};
+use client::{ClientError, ClusterClient, ClusterTopic};
+use common::types::ErrorCode;
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
@@ -35,6 +36,23 @@ impl TopicIdentity {
             // The transfer itself survives the restart of a broker.
             Err(error) if error.is_outage() => Ok(()),
             current => self.compare(&current?),
+        }
+    }
+
+    /// For a writer with these ids. `is_checked`: the leaders of its last batches have just compared them.
+    pub async fn verify_writes(
+        &mut self,
+        cluster: &mut ClusterClient,
+        is_checked: bool,
+        failure: Option<&ClientError>,
+    ) -> Result<(), CommandError> {
+        match failure.map(ClientError::code) {
+            None if !is_checked => self.verify(cluster).await,
+            // A recreated topic can be the cause of these.
+            Some(Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::OutOfOrderSequenceNumber)) => {
+                cluster.topics(&self.names).await.map_or(Ok(()), |current| self.compare(&current))
+            }
+            _ => Ok(()),
         }
     }
 

@@ -14,6 +14,7 @@ use kafka_protocol::messages::create_partitions_request::{
     CreatePartitionsAssignment, CreatePartitionsTopic,
 };
 use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, TopicName};
+use std::collections::BTreeMap;
 use transport::wire::text;
 
 /// `assignments` are the brokers of each new partition. Without them, the controller chooses.
@@ -75,7 +76,19 @@ pub(crate) async fn records_before(
     partitions: &[(NamedPartition, i32)],
     end: OffsetAt,
 ) -> Result<i64, ClientError> {
-    let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
-    let ends = cluster.offsets(partitions, end).await?;
-    Ok(ends.iter().map(|(place, end)| end - starts.get(place).unwrap_or(end)).sum())
+    Ok(records_by_topic(cluster, partitions, end).await?.into_values().sum())
+}
+
+/// Like [`records_before`], for each topic.
+pub(crate) async fn records_by_topic(
+    cluster: &mut ClusterClient,
+    partitions: &[(NamedPartition, i32)],
+    end: OffsetAt,
+) -> Result<BTreeMap<String, i64>, ClientError> {
+    let [starts, ends] = cluster.offsets_at(partitions, [OffsetAt::Start, end]).await?;
+    let mut counts = BTreeMap::new();
+    for (place, end) in &ends {
+        *counts.entry(place.0.clone()).or_default() += end - starts.get(place).unwrap_or(end);
+    }
+    Ok(counts)
 }

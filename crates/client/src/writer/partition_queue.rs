@@ -42,6 +42,8 @@ pub(super) struct PartitionQueue<M> {
     /// With the sequence of the next sealed batch.
     producer: ProducerFields,
     open: Option<(BatchBuilder, Vec<M>)>,
+    /// Uncompressed. The next batch is probably like the last one.
+    last_batch_bytes: usize,
     /// The oldest first: those that are `unrecognised`, those `passed`, those `in_flight`, and the rest.
     sealed: VecDeque<SealedBatch<M>>,
     /// The leader has refused their sequences, perhaps because it has stored too many later batches. It accepts only
@@ -84,6 +86,7 @@ impl<M: Copy> PartitionQueue<M> {
             bytes: 0,
             producer,
             open: None,
+            last_batch_bytes: 0,
             sealed: VecDeque::new(),
             unrecognised: 0,
             passed: 0,
@@ -105,9 +108,10 @@ impl<M: Copy> PartitionQueue<M> {
         if self.open.as_ref().is_some_and(|(batch, _)| batch.len() + size > options.batch_bytes) {
             self.seal()?;
         }
-        let (batch, marks) = self
-            .open
-            .get_or_insert_with(|| (BatchBuilder::new(options.codec.into()).producer(self.producer), vec![]));
+        let (batch, marks) = self.open.get_or_insert_with(|| {
+            let batch = BatchBuilder::new(options.codec.into()).producer(self.producer);
+            (batch.reserving(self.last_batch_bytes + self.last_batch_bytes / 8), vec![])
+        });
         let before = batch.len();
         batch.push(timestamp, key, value, headers);
         marks.push(mark);
@@ -128,6 +132,7 @@ impl<M: Copy> PartitionQueue<M> {
     pub fn seal(&mut self) -> Result<(), ClientError> {
         let Some((batch, marks)) = self.open.take() else { return Ok(()) };
         self.bytes -= batch.len();
+        self.last_batch_bytes = batch.len();
         match batch.finish() {
             Ok(batch) => self.add_sealed(&batch, marks),
             Err(error) => {
@@ -190,11 +195,14 @@ impl<M: Copy> PartitionQueue<M> {
         } else if self.in_flight == 0 {
             self.retry_at().is_none_or(|at| at <= now)
         } else {
-            let is_known =
-                self.is_idempotent() && self.acknowledged_at.is_some_and(|at| now < at + KNOWN_TIME);
-            is_known && !self.is_delayed() && self.in_flight < self.sealed.len().min(MAX_IN_FLIGHT)
+            self.is_known(now) && !self.is_delayed() && self.in_flight < self.sealed.len().min(MAX_IN_FLIGHT)
         };
         self.leader.filter(|_| is_ready)
+    }
+
+    /// Whether the leader checks the sequence of the next batch, so that several can be in flight.
+    pub fn is_known(&self, now: Instant) -> bool {
+        self.is_idempotent() && self.acknowledged_at.is_some_and(|at| now < at + KNOWN_TIME)
     }
 
     /// The batch counts as in flight.

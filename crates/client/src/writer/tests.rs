@@ -2,12 +2,15 @@
 
 use super::partition_queue::PartitionQueue;
 use super::*;
-use common::types::ErrorCode;
+use crate::scripted_broker::{ScriptedRequest, client_with_apis};
+use kafka_protocol::messages::ApiKey;
+use kafka_protocol::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use proptest::prelude::*;
 use storage::batch::BatchHeader;
 
 const PRODUCER: ProducerFields = ProducerFields { id: 7, epoch: 0, base_sequence: 0 };
 const RECORDS: i32 = 30;
+const TOPIC_ID: Uuid = Uuid::from_u128(5);
 
 #[derive(Clone, Copy, Debug)]
 enum Fate {
@@ -168,4 +171,55 @@ async fn a_batch_is_given_up_after_the_time_that_its_error_allows() {
         }
         assert_eq!(failed_after, expected, "{error}");
     }
+}
+
+/// Three partitions, whose offset is the number of the request.
+fn produced(request: &ScriptedRequest, code: i16) -> Option<Bytes> {
+    let partition =
+        PartitionProduceResponse::default().with_error_code(code).with_base_offset(request.number as i64);
+    let topic = TopicProduceResponse::default()
+        .with_name(TopicName(text("t")))
+        .with_topic_id(TOPIC_ID)
+        .with_partition_responses((0..3).map(|index| partition.clone().with_index(index)).collect());
+    request.respond(&ProduceResponse::default().with_responses(vec![topic]))
+}
+
+fn writer_with_one_record_in(partitions: i32, value: &[u8]) -> BatchWriter<()> {
+    let mut writer = BatchWriter::new(WriterOptions::default()).with_ids([("t".to_owned(), TOPIC_ID)].into());
+    for index in 0..partitions {
+        let at = writer.add_partition(("t".into(), index), 1, PRODUCER);
+        writer.push(at, NewRecord { timestamp: 0, key: None, value: Some(value), headers: &[] }, ()).unwrap();
+    }
+    writer
+}
+
+#[tokio::test(start_paused = true)]
+async fn topics_are_addressed_by_id_unless_the_leader_is_too_old() {
+    for (version, has_sent_names) in [(PRODUCE_BY_NAME, true), (PRODUCE_BY_ID, false)] {
+        let mut client =
+            client_with_apis(&[(ApiKey::Produce, version)], |request| produced(request, 0)).await;
+        let mut writer = writer_with_one_record_in(1, b"a");
+        writer.write_all(&mut client).await.unwrap();
+        assert_eq!(writer.has_sent_names(), has_sent_names);
+    }
+    let recreated = |request: &ScriptedRequest| produced(request, ErrorCode::UnknownTopicId.code());
+    let mut client = client_with_apis(&[(ApiKey::Produce, PRODUCE_BY_ID)], recreated).await;
+    let error = writer_with_one_record_in(1, b"a").write_all(&mut client).await.unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_batches_of_partitions_go_in_small_requests() {
+    let mut client =
+        client_with_apis(&[(ApiKey::Produce, PRODUCE_BY_ID)], |request| produced(request, 0)).await;
+    let mut writer = writer_with_one_record_in(3, &vec![0; FIRST_REQUEST_BYTES / 2]);
+    let mut requests = vec![];
+    while !writer.is_idle() {
+        writer.advance(&mut client, pending::<()>()).await;
+        for event in writer.take_events() {
+            let WriteEvent::Written { first_offset, .. } = event else { panic!("{event:?}") };
+            requests.push(first_offset);
+        }
+    }
+    assert_eq!(requests, [0, 0, 1]);
 }

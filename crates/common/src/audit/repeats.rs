@@ -124,9 +124,9 @@ fn merge(known: &mut Value, latest: &Value) -> usize {
     if !known.is_object() {
         *known = json!({});
     }
-    let merge_field = |(name, value): (&String, &Value)| {
-        let added = if known.get(name).is_none() { name.len() + DETAIL_BYTES } else { 0 };
-        added + merge(&mut known[name], value)
+    let merge_field = |(name, value): (&String, &Value)| match known.get_mut(name) {
+        Some(field) => merge(field, value),
+        None => name.len() + DETAIL_BYTES + merge(&mut known[name], value),
     };
     latest.iter().map(merge_field).sum()
 }

@@ -138,18 +138,20 @@ pub(crate) struct DeadLetterReader {
 }
 
 impl DeadLetterReader {
-    /// `from` returns the first offset to read for the end of the partition.
-    pub async fn open(
+    /// One for each partition. `from` returns the first offset to read, for a partition and its end.
+    pub async fn of_topic(
         cluster: &mut ClusterClient,
-        partition: (NamedPartition, i32),
-        from: impl FnOnce(i64) -> i64,
-    ) -> Result<DeadLetterReader, ClientError> {
-        let starts = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::Start).await?;
-        let ends = cluster.offsets(std::slice::from_ref(&partition), OffsetAt::StableEnd).await?;
-        let (place, leader) = partition;
-        let end = ends[&place];
-        let first = from(end).max(starts[&place]);
-        Ok(DeadLetterReader { leader, end, position: BTreeMap::from([(place, first)]) })
+        topic: &str,
+        from: impl Fn(&NamedPartition, i64) -> i64,
+    ) -> Result<Vec<DeadLetterReader>, CommandError> {
+        let partitions = leaders(cluster, &[PartitionChoice::whole(topic)]).await?;
+        let [starts, ends] = cluster.offsets_at(&partitions, [OffsetAt::Start, OffsetAt::StableEnd]).await?;
+        let reader = |(place, leader): (NamedPartition, i32)| {
+            let end = ends[&place];
+            let first = from(&place, end).max(starts[&place]);
+            DeadLetterReader { leader, end, position: BTreeMap::from([(place, first)]) }
+        };
+        Ok(partitions.into_iter().map(reader).collect())
     }
 
     /// The next dead letters of a group, perhaps none. `None` at the end.
@@ -220,18 +222,18 @@ async fn newest_letters(
     shown: ShownLetters,
 ) -> Result<Vec<DeadLetter>, CommandError> {
     let topic = dead_letter_topic(cluster, group).await?;
-    let mut letters = vec![];
-    for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
-        let mut reader =
-            DeadLetterReader::open(cluster, partition, |end| end - i64::from(shown.count)).await?;
-        while let Some(read) = reader.next(cluster, group).await? {
+    let readers = DeadLetterReader::of_topic(cluster, &topic, |_, end| end - i64::from(shown.count)).await?;
+    let read_all = async |lane: &mut ClusterClient, mut reader: DeadLetterReader| {
+        let mut letters = vec![];
+        while let Some(read) = reader.next(lane, group).await? {
             for mut letter in read {
                 letter.copy = letter.copy.map(|copy| copy.cut(shown.max_bytes));
                 letters.push(letter);
             }
         }
-    }
-    Ok(letters)
+        Ok::<_, CommandError>(letters)
+    };
+    Ok(cluster.in_lanes(readers, read_all).await?.concat())
 }
 
 /// Reads the records of the dead letters that contain no copy.

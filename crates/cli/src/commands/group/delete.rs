@@ -1,6 +1,7 @@
 //! `drave group delete`
 
 use super::seek::sqs_warning;
+use crate::operations::groups::given_up::awaiting_redrive;
 use crate::operations::groups::leaders_of;
 use crate::terminal::error::CommandError;
 use crate::terminal::screen::Screen;
@@ -104,13 +105,13 @@ async fn shared_progress_of(cluster: &mut ClusterClient, groups: &[String]) -> G
         leaders.into_iter().map(|led| (readers[&led.0].clone(), led)).map(|(groups, led)| (led, groups));
     let served = cluster.served_through_sqs(readers.collect()).await.unwrap_or_default();
     let served = BTreeSet::from_iter(served.into_iter().map(|(_, group)| group));
-    let mut given_up = cluster.given_up_counts(groups).await;
+    let awaiting = awaiting_redrive(cluster, groups).await;
     let progress = offsets.into_iter().map(|(group, offsets)| {
         let progress = offsets.map(|offsets| GroupProgress {
             partitions: offsets.len(),
             unread: offsets.values().filter_map(|it| it.lag).sum(),
             has_sqs_workers: served.contains(&group),
-            dead_letters: given_up.remove(&group).and_then(Result::ok).unwrap_or(0),
+            dead_letters: awaiting.get(&group).copied().unwrap_or(0),
         });
         (group, progress)
     });

@@ -6,10 +6,10 @@
 
 use super::dead_letters::{DeadLetter, DeadLetterReader};
 use crate::operations::groups::given_up::{
-    GivenUpByPartition, StateTimes, dead_letter_topic, list_given_up, topic_id,
+    GivenUpByPartition, StateTimes, dead_letter_topic, list_given_up, topic_id, topic_ids,
 };
 use crate::operations::groups::{inactive_group, ordered_among};
-use crate::operations::partitions::{PartitionChoice, RecordPlace, leaders};
+use crate::operations::partitions::RecordPlace;
 use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, tell};
@@ -196,13 +196,11 @@ pub async fn skip_finished(
     starts: &mut BTreeMap<NamedPartition, i64>,
     partitions: &[(NamedPartition, i32)],
 ) -> Result<(), CommandError> {
-    for (place, _) in partitions {
-        if let Some(start) = starts.get_mut(place)
-            && let Some(topic) = topic_id(cluster, place).await?
-            && let Some(list) = cluster.list_given_up(group, topic, place).await?
-        {
-            *start = list.start;
-        }
+    let started =
+        partitions.iter().map(|(place, _)| place.clone()).filter(|place| starts.contains_key(place));
+    let partitions = topic_ids(cluster, started.collect()).await?;
+    for (place, list) in cluster.list_given_up(group, &partitions).await? {
+        starts.insert(place, list?.start);
     }
     Ok(())
 }
@@ -237,11 +235,14 @@ pub async fn discard(
         yes,
     )?;
     let mut table = Table::new(&["topic", "partition", "discarded"]);
-    for place in places {
-        let unknown = || CommandError::NotFound(format!("partition {}-{} does not exist", place.0, place.1));
-        let topic = topic_id(cluster, &place).await?.ok_or_else(unknown)?;
-        let discarded =
-            cluster.discard(group, topic, &place, single.as_ref().map(|record| record.offset)).await?;
+    let partitions = topic_ids(cluster, places.clone()).await?;
+    if let Some((topic, index)) = places.iter().find(|place| !partitions.contains_key(place)) {
+        return Err(CommandError::NotFound(format!("partition {topic}-{index} does not exist")));
+    }
+    for (place, discarded) in
+        cluster.discard(group, &partitions, single.as_ref().map(|record| record.offset)).await
+    {
+        let discarded = discarded?;
         if single.is_some() && discarded == 0 {
             return Err(CommandError::NotFound(format!(
                 "{records} is not a dead-lettered record that group {group} can redrive"
@@ -267,11 +268,10 @@ async fn return_new(
     let committed = inactive_group(cluster, &progress_group).await?.committed;
     let commit_deletes = commit_deletes_copies(cluster, &topic, &progress_group).await?;
     // The readers end before the dead letters of the records that return now and fail again.
-    let mut readers = vec![];
-    for partition in leaders(cluster, &[PartitionChoice::whole(&topic)]).await? {
-        let next = committed.get(&partition.0).copied().unwrap_or_default();
-        readers.push(DeadLetterReader::open(cluster, partition, |_| next).await?);
-    }
+    let readers = DeadLetterReader::of_topic(cluster, &topic, |place, _| {
+        committed.get(place).copied().unwrap_or_default()
+    })
+    .await?;
     if with_spans {
         return_spans(cluster, group, counts, remaining).await?;
     }
@@ -285,10 +285,12 @@ async fn return_new(
                 records.entry(letter.place.clone()).or_default().push(letter);
             }
             for (place, letters) in records {
-                let list = remaining.get_mut(&place).map(|(_, list)| list);
+                let (topic, list) = match remaining.get_mut(&place) {
+                    Some((topic, list)) => (Some(*topic), Some(list)),
+                    None => (topic_id(cluster, &place).await?, None),
+                };
                 let counts = counts.entry(place.clone()).or_default();
                 let returned_before = counts.changed;
-                let topic = topic_id(cluster, &place).await?;
                 return_records(cluster, group, topic, (&place, list), &letters, counts).await?;
                 let older =
                     letters.iter().filter(|it| it.is_of(topic) && state_times.has_forgotten(&place, it.time));

@@ -34,6 +34,7 @@ use settings::SettingsByTopic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use storage::batch::ProducerFields;
 
 /// Kafka refuses a request that writes more than 10,000 records: one for each topic, setting and partition.
 const PARTITIONS_PER_REQUEST: i32 = 1000;
@@ -67,9 +68,11 @@ impl ImportArgs {
         let mut import =
             Import { cluster: self.cluster.connect().await?, partitions: &partitions, not_copied };
         let known = import.known_topics().await?;
-        let (mut lane, names) = (import.cluster.lane(), Vec::from_iter(known.keys().cloned()));
-        let (compared, described) =
-            try_join(import.compare(&known), settings::describe(&mut lane, &names)).await?;
+        let (mut for_settings, mut for_id) = (import.cluster.lane(), import.cluster.lane());
+        let names = Vec::from_iter(known.keys().cloned());
+        let examined = try_join(import.compare(&known), settings::describe(&mut for_settings, &names));
+        let (examined, producer) = join(examined, for_id.new_producer()).await;
+        let (compared, described) = examined?;
         let mut table = Table::new(&["topic", "partition", "bytes", "plan"]);
         for ((topic, index), outcome) in &compared {
             let bytes = partitions[&(topic.clone(), *index)].bytes;
@@ -82,11 +85,15 @@ impl ImportArgs {
                 missing.insert(place, records);
             }
         }
-        import.check_settings(described, &mut missing)?;
+        import.check_settings(&described, &mut missing)?;
         if !missing.is_empty() {
             confirm("Copy the records of these partitions?", self.yes)?;
+            let producer = producer?;
             let created = import.create_topics(&known, &mut missing).await?;
-            import.copy(missing).await?;
+            let progress =
+                Progress::begin("if the import is interrupted, run the same command again to continue")?;
+            let copy = import.plan_copy((&known, described), missing, producer).await?;
+            import.copy(copy, progress).await?;
             report_retention(&created)?;
         }
         import.not_copied.message().map_or(Ok(()), |message| Err(CommandError::Refused(message)))
@@ -126,14 +133,17 @@ impl<'a> Import<'a> {
         let leaders = Vec::from_iter(leaders.filter(|(place, _)| self.partitions.contains_key(place)));
         // After an error, each partition reports its own.
         let ends = self.cluster.offsets(&leaders, OffsetAt::End).await.unwrap_or_default();
-        let mut outcomes = BTreeMap::new();
-        for (place, files) in self.partitions {
+        let examine = async |lane: &mut ClusterClient, (place, files): (&NamedPartition, &PartitionFiles)| {
             let exists = known.get(&place.0).is_some_and(|topic| (place.1 as usize) < topic.partitions.len());
-            let compared = if exists && ends.get(place) != Some(&0) {
-                compare(&mut self.cluster, place, files).await
+            Ok::<_, ClientError>(if exists && ends.get(place) != Some(&0) {
+                compare(lane, place, files).await
             } else {
                 Ok(ComparedPartition::new_partition(files))
-            };
+            })
+        };
+        let all = self.cluster.in_lanes(self.partitions.iter().collect(), examine).await?;
+        let mut outcomes = BTreeMap::new();
+        for ((place, files), compared) in self.partitions.iter().zip(all) {
             files.damage.iter().for_each(|damage| self.not_copied.add(place, damage));
             let undecided = files.contents.undecided();
             if undecided > 0 {
@@ -164,21 +174,21 @@ impl<'a> Import<'a> {
     /// Leaves out the partitions of existing topics that would delete or refuse their records.
     fn check_settings(
         &mut self,
-        described: SettingsByTopic,
+        described: &SettingsByTopic,
         missing: &mut BTreeMap<NamedPartition, MissingRecords>,
     ) -> Result<(), ClientError> {
         for (topic, settings) in described {
-            let files = self.files_of(&topic, missing);
+            let files = self.files_of(topic, missing);
             if files.is_empty() {
                 continue;
             }
-            let needed = settings::needed(&settings?, &files);
+            let needed = settings::needed(settings.as_ref().map_err(ClientError::clone)?, &files);
             if !needed.is_empty() {
                 let why = format!(
                     "the topic would delete or reject records: run {}, then retry the import",
-                    set_command(&topic, &needed)
+                    set_command(topic, &needed)
                 );
-                self.leave_out(&topic, missing, why);
+                self.leave_out(topic, missing, why);
             }
         }
         Ok(())
@@ -260,25 +270,27 @@ impl<'a> Import<'a> {
         Ok(())
     }
 
-    /// Leaves out the partitions whose leader is unknown.
+    /// Asks about the topics that were created or extended. Leaves out the partitions whose leader is unknown.
     async fn plan_copy(
         &mut self,
+        (known, mut described): (&BTreeMap<String, ClusterTopic>, SettingsByTopic),
         missing: BTreeMap<NamedPartition, MissingRecords>,
+        producer: ProducerFields,
     ) -> Result<DirectoryCopy<'a>, ClientError> {
-        let mut names = Vec::from_iter(missing.keys().map(|(topic, _)| topic.clone()));
+        let mut leaders = BTreeMap::from_iter(known.values().flat_map(ClusterTopic::known_leaders));
+        let new = missing.keys().filter(|place| !leaders.contains_key(place));
+        let mut names = Vec::from_iter(new.map(|(topic, _)| topic.clone()));
         names.dedup();
-        let (mut for_settings, mut for_id) = (self.cluster.lane(), self.cluster.lane());
-        let (settings, found) = join(
-            settings::describe_new(&mut for_settings, &names),
-            try_join(self.cluster.each_topic(&names), for_id.new_producer()),
-        )
-        .await;
-        let (found, producer) = found?;
-        let mut leaders = BTreeMap::from_iter(found.iter().flatten().flat_map(ClusterTopic::known_leaders));
-        // Without the settings, no batches are merged.
-        let budgets = settings
+        if !names.is_empty() {
+            let mut lane = self.cluster.lane();
+            let (settings, found) =
+                join(settings::describe_new(&mut lane, &names), self.cluster.each_topic(&names)).await;
+            leaders.extend(found?.iter().flatten().flat_map(ClusterTopic::known_leaders));
+            // Without the settings, no batches are merged.
+            described.extend(settings.unwrap_or_default());
+        }
+        let budgets = described
             .into_iter()
-            .flatten()
             .filter_map(|(topic, values)| Some((topic, TopicLimits::new(values.ok()?).batch_budget())));
         let (mut copy, budgets) = (DirectoryCopy::new(), BTreeMap::from_iter(budgets));
         for (place, records) in missing {
@@ -295,10 +307,11 @@ impl<'a> Import<'a> {
         Ok(copy)
     }
 
-    async fn copy(&mut self, missing: BTreeMap<NamedPartition, MissingRecords>) -> Result<(), CommandError> {
-        let mut progress =
-            Progress::begin("if the import is interrupted, run the same command again to continue")?;
-        let mut copy = self.plan_copy(missing).await?;
+    async fn copy(
+        &mut self,
+        mut copy: DirectoryCopy<'_>,
+        mut progress: Progress,
+    ) -> Result<(), CommandError> {
         let copied = |copy: &DirectoryCopy<'_>| bytes(copy.partitions.iter().map(|it| it.copied_bytes).sum());
         let mut stop = Interruption::listen()?;
         while !copy.is_finished() {

@@ -85,10 +85,12 @@ pub(super) async fn rows(
     let fifo = if is_fifo { Some(fifo_details(cluster, queue).await) } else { None };
     let details = [counted(partitions, "partition")].into_iter().chain(fifo).chain(sources).collect();
     let mut rows = vec![PartRow { kind: PartKind::Topic, name: queue.to_owned(), jobs, details }];
-    for group in inventory.groups_of(queue) {
-        let mut row = group_row(cluster, &activity, queue, group).await?;
-        if inventory.is_further_sqs_queue(queue, group) {
-            row.details.push(format!("SQS queue {group}"));
+    let groups = Vec::from_iter(inventory.groups_of(queue).into_iter().map(str::to_owned));
+    let row_of =
+        async |lane: &mut ClusterClient, group: String| group_row(lane, &activity, queue, &group).await;
+    for mut row in cluster.in_lanes(groups, row_of).await? {
+        if inventory.is_further_sqs_queue(queue, &row.name) {
+            row.details.push(format!("SQS queue {}", row.name));
         }
         rows.push(row);
     }
@@ -101,17 +103,19 @@ pub(super) async fn rows(
             details: vec!["delayed jobs".into()],
         });
     }
-    for name in inventory.dead_letter_topics_of(queue) {
+    let dead_letters = inventory.dead_letter_topics_of(queue);
+    let writers =
+        Vec::from_iter(dead_letters.iter().flat_map(|name| inventory.writers_of(name)).map(str::to_owned));
+    let awaiting = awaiting_redrive(cluster, &writers).await;
+    let size = async |lane: &mut ClusterClient, name: String| size_of(lane, &name).await;
+    let sizes = cluster.in_lanes(dead_letters.iter().map(|name| name.to_string()).collect(), size).await?;
+    for (name, (_, jobs)) in dead_letters.into_iter().zip(sizes) {
         let detail = if inventory.redrive_sources(name).contains(&queue) {
             "the queue that the RedrivePolicy names".to_owned()
         } else {
-            let mut awaiting = 0;
-            for group in inventory.writers_of(name) {
-                awaiting += awaiting_redrive(cluster, group).await;
-            }
+            let awaiting: i64 = inventory.writers_of(name).filter_map(|group| awaiting.get(group)).sum();
             format!("{awaiting} not yet redriven")
         };
-        let jobs = size_of(cluster, name).await?.1;
         rows.push(PartRow {
             kind: PartKind::DeadLetters,
             name: name.to_owned(),

@@ -1,6 +1,6 @@
 //! Prints a registry as JSON lines, which an import reads.
 
-use crate::operations::schemas::registry::{RegistryClient, if_found, setting_of};
+use crate::operations::schemas::registry::{PAGE, RegistryClient, if_found, setting_of};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{is_stdout_closed, stdout, visible};
 use crate::terminal::screen::Screen;
@@ -13,8 +13,6 @@ use std::io::Write;
 
 /// Subjects between two lines of progress.
 const PROGRESS_STEP: usize = 4 * PAGE;
-/// Subjects that are read at the same time.
-const PAGE: usize = 500;
 const UNKNOWN_HIGHEST_ID: &str = "warning: the highest id of the registry cannot be read, so the ids of permanently \
     deleted schemas may be assigned again after an import";
 
@@ -42,12 +40,11 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
         let asked = Vec::from_iter(
             page.iter().copied().filter(|name| listed.is_none() || configured.contains(*name)),
         );
-        let configs =
-            registry.get_each(asked.iter().map(|name| setting_of("config", Some(name))).collect()).await?;
+        let configs = registry.setting_of_each("config", &asked).await?;
         let mut configs = BTreeMap::from_iter(asked.into_iter().zip(configs));
         let named = Vec::from_iter(page.iter().copied().filter(|name| with_versions.contains(*name)));
         let versions = match &mut listed {
-            Some(listed) => named.iter().map(|name| listed.remove(*name).unwrap_or_default()).collect(),
+            Some(listed) => named.iter().map(|name| Ok(listed.remove(*name).unwrap_or_default())).collect(),
             None => registry.versions_of_each(&named).await?,
         };
         let mut versions = BTreeMap::from_iter(named.into_iter().zip(versions));
@@ -56,7 +53,7 @@ pub async fn export(registry: &mut RegistryClient<'_>, screen: &mut Screen) -> R
             if versions.contains_key(subject) && config.as_ref().is_some_and(|it| it.contains_key("alias")) {
                 refuse_alias(registry, subject, "the export is incomplete").await?;
             }
-            let versions = versions.remove(subject).unwrap_or_default();
+            let versions = versions.remove(subject).transpose()?.unwrap_or_default();
             readable_id = versions.iter().find_map(|version| version.id).or(readable_id);
             let line =
                 ExportedSubject { subject: Some(subject.to_string()), config, versions, retired_id: None };

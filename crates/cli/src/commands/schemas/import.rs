@@ -3,8 +3,8 @@
 use super::export::{ExportedSubject, refuse_alias};
 use super::input::read_text;
 use super::rehearsal::rehearse;
-use super::steps::{ImportStep, import_steps};
-use crate::operations::schemas::registry::RegistryClient;
+use super::steps::{ImportStep, import_steps, pages};
+use crate::operations::schemas::registry::{PAGE, RegistryClient, request_with};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
 use crate::terminal::screen::Screen;
@@ -16,7 +16,7 @@ use std::path::Path;
 
 const MAX_FILE_BYTES: usize = 1 << 30;
 /// Versions between two lines of progress.
-const PROGRESS_STEP: usize = 2000;
+const PROGRESS_STEP: usize = 4 * PAGE;
 const PLACEHOLDER_SUBJECT: &str = "/subjects/drave.import.placeholder";
 /// The distance between the file's highest id and the id that a refused import reserves. A later export of the same
 /// source is thus unlikely to contain the reserved id.
@@ -42,8 +42,11 @@ pub async fn import(
     }
     let configured: BTreeSet<String> = registry.get("/subjects?configured=true".into()).await?;
     let names = subjects.iter().filter(|it| !it.versions.is_empty()).flat_map(|it| &it.subject);
-    for subject in names.filter(|name| configured.contains(*name)) {
-        refuse_alias(registry, subject, "nothing was imported").await?;
+    let names = Vec::from_iter(names.filter(|name| configured.contains(*name)).map(String::as_str));
+    for (subject, config) in names.iter().zip(registry.setting_of_each::<Value>("config", &names).await?) {
+        if !config.is_ok_and(|config| config["alias"].is_null()) {
+            refuse_alias(registry, subject, "nothing was imported").await?;
+        }
     }
     let is_drave = rehearse(registry, &subjects, screen).await?;
     // In this mode, no client is assigned an id that the file contains.
@@ -86,26 +89,50 @@ async fn import_all(
     screen: &mut Screen,
 ) -> Result<(), CommandError> {
     let total: usize = subjects.iter().map(|it| it.versions.len()).sum();
-    for (count, step) in import_steps(subjects, sends_guids).enumerate() {
-        let ImportStep { place, method, target, body } = step;
-        match registry.call(method, target, body).await {
-            Err(CommandError::Registry(error)) if !ImportStep::fails(method, error.status()) => {}
-            Err(error) => {
-                let done = count.min(total);
-                let advice =
-                    format!("the import stopped at {place}, after {done} of {}", counted(total, "version"));
-                return Err(error.with_advice(visible(&advice)));
-            }
-            Ok(_) if count % PROGRESS_STEP == 0 && (1..total).contains(&count) => {
-                screen.tell(format!("{count} of {total} versions"))?;
-            }
-            Ok(_) => {}
+    let mut count = 0;
+    for page in pages(import_steps(subjects, sends_guids)) {
+        let length = page.len();
+        if let Err(StoppedPage { place, done, error }) = import_page(registry, page).await {
+            let (done, total) = ((count + done).min(total), counted(total, "version"));
+            return Err(error
+                .with_advice(visible(&format!("the import stopped at {place}, after {done} of {total}"))));
+        }
+        count += length;
+        if count % PROGRESS_STEP < length && count < total {
+            screen.tell(format!("{count} of {total} versions"))?;
         }
     }
     for id in subjects.iter().filter_map(|line| line.retired_id) {
         retire(registry, id).await?;
     }
     Ok(screen.tell(format!("versions imported: {total}"))?)
+}
+
+struct StoppedPage {
+    place: String,
+    /// The steps that have succeeded, also later ones.
+    done: usize,
+    error: CommandError,
+}
+
+/// The steps are sent all at once. Those that have not succeeded are repeated one by one.
+async fn import_page(registry: &mut RegistryClient<'_>, page: Vec<ImportStep>) -> Result<(), StoppedPage> {
+    let requests =
+        Vec::from_iter(page.iter().map(|step| request_with(step.method, step.target.clone(), &step.body)));
+    let succeeded = registry.call_ahead(&requests).await;
+    let mut done = succeeded.iter().filter(|has_succeeded| **has_succeeded).count();
+    for (index, ImportStep { place, method, target, body }) in page.into_iter().enumerate() {
+        if succeeded.get(index) == Some(&true) {
+            continue;
+        }
+        match registry.call(method, target, body).await {
+            Err(CommandError::Registry(error)) if !ImportStep::fails(method, error.status()) => {}
+            Err(error) => return Err(StoppedPage { place, done, error }),
+            Ok(_) => {}
+        }
+        done += 1;
+    }
+    Ok(())
 }
 
 async fn reopen(registry: &mut RegistryClient<'_>) -> Result<(), CommandError> {

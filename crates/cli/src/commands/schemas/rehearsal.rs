@@ -3,7 +3,7 @@
 
 use super::export::ExportedSubject;
 use super::steps::{ImportStep, import_steps, place};
-use crate::operations::schemas::registry::{RegistryClient, if_found};
+use crate::operations::schemas::registry::{PAGE, RegistryClient, if_found};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
 use crate::terminal::progress::Progress;
@@ -69,19 +69,23 @@ impl RegistryCopy {
         let configured: BTreeSet<String> = registry.get("/subjects?configured=true".into()).await?;
         let subjects = &(&with_versions | &configured) | &unlisted;
         let global_mode = registry.mode(None).await?;
-        for (subject, nth) in subjects.iter().zip(1..) {
-            progress.show_line(&format!("reading subject {nth} of {}", subjects.len()))?;
-            if with_versions.contains(subject) {
-                for version in if_found(registry.versions(subject).await)?.unwrap_or_default() {
+        let subjects = Vec::from_iter(subjects.iter().map(String::as_str));
+        for (nth, page) in subjects.chunks(PAGE).enumerate() {
+            progress.show_line(&format!("reading subject {} of {}", nth * PAGE + 1, subjects.len()))?;
+            let named = Vec::from_iter(page.iter().copied().filter(|name| with_versions.contains(*name)));
+            for versions in registry.versions_of_each(&named).await? {
+                for version in if_found(versions)?.unwrap_or_default() {
                     let (name, number) = place(&version);
                     let key = json!({"keytype": "SCHEMA", "subject": name, "version": number, "magic": 1});
                     copy.store(&key, &json!(version));
                 }
             }
-            let mode = registry.mode(Some(subject)).await?;
-            // Some registries answer with the global mode, which the import is about to change.
-            if mode.is_some() && (is_drave || mode != global_mode) {
-                copy.set_mode(Some(subject), &json!(mode));
+            for (subject, mode) in page.iter().zip(registry.mode_of_each(page).await?) {
+                let mode = mode?;
+                // Some registries answer with the global mode, which the import is about to change.
+                if mode.is_some() && (is_drave || mode != global_mode) {
+                    copy.set_mode(Some(subject), &json!(mode));
+                }
             }
         }
         progress.end()?;

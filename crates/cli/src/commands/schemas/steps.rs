@@ -1,10 +1,11 @@
 //! The requests of an import, which its rehearsal makes too.
 
 use super::export::ExportedSubject;
-use crate::operations::schemas::registry::{setting_of, versions_of};
+use crate::operations::schemas::registry::{PAGE, setting_of, versions_of};
 use schema::SubjectVersion;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::iter::from_fn;
 
 pub(crate) struct ImportStep {
     /// The part of the file, for messages.
@@ -31,6 +32,16 @@ pub(crate) fn import_steps(
     let deleted = Vec::from_iter(versions.iter().rev().copied().filter(|it| it.deleted == Some(true)));
     let registrations = versions.into_iter().map(move |version| registration(version, sends_guids));
     registrations.chain(deleted.into_iter().map(deletion)).chain(subjects.iter().filter_map(configuration))
+}
+
+/// The steps that can be in flight together. A refused version must not be followed by a later one of its subject.
+pub(crate) fn pages(steps: impl Iterator<Item = ImportStep>) -> impl Iterator<Item = Vec<ImportStep>> {
+    let mut steps = steps.peekable();
+    from_fn(move || {
+        let (method, mut targets) = (steps.peek()?.method, BTreeSet::new());
+        let next = || steps.next_if(|step| step.method == method && targets.insert(step.target.clone()));
+        Some(from_fn(next).take(PAGE).collect())
+    })
 }
 
 fn registration(version: &SubjectVersion, sends_guid: bool) -> ImportStep {
@@ -66,7 +77,8 @@ pub fn place(schema: &SubjectVersion) -> (&str, i32) {
     (schema.subject.as_deref().unwrap_or_default(), schema.version.unwrap_or_default())
 }
 
-/// The members of a cycle come last, and the registry refuses them.
+/// Versions that do not depend on each other are sorted by their numbers. The members of a cycle come last, and the
+/// registry refuses them.
 fn references_first(mut waiting: Vec<&SubjectVersion>) -> Vec<&SubjectVersion> {
     let mut ordered = vec![];
     loop {
@@ -74,8 +86,27 @@ fn references_first(mut waiting: Vec<&SubjectVersion>) -> Vec<&SubjectVersion> {
         ordered.extend(waiting.extract_if(.., |it| {
             it.references.iter().flatten().all(|it| !missing.contains(&(&it.subject, it.version)))
         }));
+        ordered[before..].sort_by_key(|it| it.version);
         if ordered.len() == before {
             return [ordered, waiting].concat();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_has_one_version_of_each_subject() {
+        let subjects = [("a", 3), ("b", 2)].map(|(subject, count)| {
+            let version = |number| json!({"subject": subject, "version": number, "deleted": number == 3});
+            let versions = Vec::from_iter((1..=count).map(version));
+            serde_json::from_value(json!({"subject": subject, "versions": versions})).unwrap()
+        });
+        let places =
+            |page: Vec<ImportStep>| Vec::from_iter(page.into_iter().map(|step| step.place)).join(" ");
+        let found = Vec::from_iter(pages(import_steps(&subjects, true)).map(places));
+        assert_eq!(found, ["a@1 b@1", "a@2 b@2", "a@3", "the deletion of a@3"]);
     }
 }

@@ -1,17 +1,17 @@
 //! `drave schema verify`
 
-use crate::operations::schemas::registry::{RegistryArgs, RegistryClient, SchemaName, setting_of};
+use crate::operations::schemas::registry::{PAGE, RegistryArgs, RegistryClient, setting_of};
 use crate::operations::target::ClusterArgs;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::progress::Progress;
 use crate::terminal::screen::Screen;
 use clap::Args;
+use futures_util::future::join;
 use schema::{SchemaSource, SubjectVersion};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use storage::schema_id::SchemaId;
 
 const MISSING: &str = "missing";
 const UNKNOWN_HIGHEST_ID: &str = "warning: the highest ids were not compared, because a registry does not reveal its own or \
@@ -98,33 +98,57 @@ impl RegistryComparison<'_> {
         }
         self.global_modes = self.ask_both(async |it| it.mode(None).await).await?.map(Option::flatten);
         self.note("setting", "mode".into(), self.global_modes.clone());
-        self.compare_config(None).await?;
-        for (subject, nth) in subjects.iter().zip(1..) {
-            progress.show_line(&format!("comparing subject {nth} of {}", subjects.len()))?;
-            match listed.each_ref().map(|names| names.contains(subject)) {
-                [true, true] => self.compare_versions(subject).await?,
-                sides => {
-                    self.note("subject", subject.clone(), sides.map(|has| has.then(|| "present".into())))
-                }
-            }
-            self.compare_config(Some(subject)).await?;
-            self.compare_mode(subject).await?;
+        let configs = self.ask_both(async |it| it.get(setting_of("config", None)).await).await?;
+        self.compare_config(None, configs);
+        let subjects = Vec::from_iter(subjects.iter().map(String::as_str));
+        for (nth, page) in subjects.chunks(PAGE).enumerate() {
+            progress.show_line(&format!("comparing subject {} of {}", nth * PAGE + 1, subjects.len()))?;
+            self.compare_subjects(page, &listed).await?;
         }
-        for (id, nth) in self.ids.clone().into_iter().zip(1..) {
-            progress.show_line(&format!("comparing id {nth} of {}", self.ids.len()))?;
-            let name = SchemaName::Id(SchemaId::Number(id));
-            let pair = self.ask_both(async |it| it.find(&name).await).await?;
-            self.compare_schemas("id", id.to_string(), pair).await?;
+        let ids = Vec::from_iter(self.ids.iter().copied());
+        for (nth, page) in ids.chunks(PAGE).enumerate() {
+            progress.show_line(&format!("comparing id {} of {}", nth * PAGE + 1, ids.len()))?;
+            let targets = Vec::from_iter(page.iter().map(|id| format!("/schemas/ids/{id}")));
+            let pairs = self.ask_about_each(async |it| it.get_each(targets.clone()).await).await?;
+            for (id, pair) in page.iter().zip(pairs) {
+                self.compare_schemas("id", id.to_string(), pair).await?;
+            }
         }
         self.compare_highest_ids().await?;
         Ok(subjects.len())
     }
 
-    async fn compare_versions(&mut self, subject: &str) -> Result<(), CommandError> {
+    /// `listed` has the subjects with versions.
+    async fn compare_subjects(
+        &mut self,
+        subjects: &[&str],
+        listed: &[BTreeSet<String>; 2],
+    ) -> Result<(), CommandError> {
+        let sides = |subject: &str| listed.each_ref().map(|names| names.contains(subject));
+        let common =
+            Vec::from_iter(subjects.iter().copied().filter(|subject| sides(subject) == [true, true]));
+        let mut versions =
+            self.ask_about_each(async |it| it.versions_of_each(&common).await).await?.into_iter();
+        let configs = self.ask_about_each(async |it| it.setting_of_each("config", subjects).await).await?;
+        let modes = self.ask_about_each(async |it| it.mode_of_each(subjects).await).await?;
+        for ((&subject, configs), modes) in subjects.iter().zip(configs).zip(modes) {
+            match sides(subject) {
+                [true, true] => self.compare_versions(subject, versions.next().unwrap_or_default()).await?,
+                sides => self.note("subject", subject.into(), sides.map(|has| has.then(|| "present".into()))),
+            }
+            self.compare_config(Some(subject), configs);
+            self.compare_mode(subject, modes.map(Option::flatten));
+        }
+        Ok(())
+    }
+
+    async fn compare_versions(
+        &mut self,
+        subject: &str,
+        versions: [Option<Vec<SubjectVersion>>; 2],
+    ) -> Result<(), CommandError> {
         let mut pairs: BTreeMap<i32, [Option<SubjectVersion>; 2]> = BTreeMap::new();
-        for (side, versions) in
-            self.ask_both(async |it| it.versions(subject).await).await?.into_iter().enumerate()
-        {
+        for (side, versions) in versions.into_iter().enumerate() {
             for version in versions.into_iter().flatten() {
                 self.ids.extend(version.id);
                 let pair = pairs.entry(version.version.unwrap_or_default()).or_default();
@@ -173,10 +197,7 @@ impl RegistryComparison<'_> {
         Ok(matches!(&parsed[..], [own, other] if own.matches(other)))
     }
 
-    async fn compare_config(&mut self, subject: Option<&str>) -> Result<(), CommandError> {
-        let configs = self
-            .ask_both(async |it| it.get::<Map<String, Value>>(setting_of("config", subject)).await)
-            .await?;
+    fn compare_config(&mut self, subject: Option<&str>, configs: [Option<Map<String, Value>>; 2]) {
         let configs = configs.map(Option::unwrap_or_default);
         for key in BTreeSet::from_iter(configs.iter().flat_map(Map::keys)) {
             // A subject's `false` overrides the global setting, so only the global one is the same as none.
@@ -186,17 +207,14 @@ impl RegistryComparison<'_> {
             let name = subject.map_or(key.clone(), |subject| format!("{key} of {subject}"));
             self.note("setting", name, values);
         }
-        Ok(())
     }
 
     /// Compares the modes in effect, because some registries answer with the global mode for a subject that has none.
-    async fn compare_mode(&mut self, subject: &str) -> Result<(), CommandError> {
-        let own_modes = self.ask_both(async |it| it.mode(Some(subject)).await).await?.map(Option::flatten);
+    fn compare_mode(&mut self, subject: &str, own_modes: [Option<String>; 2]) {
         let modes = [0, 1].map(|side| own_modes[side].clone().or(self.global_modes[side].clone()));
         if modes != self.global_modes {
             self.note("setting", format!("mode of {subject}"), modes);
         }
-        Ok(())
     }
 
     /// A lower id here would be assigned a second time. The API reveals it only together with a schema.
@@ -221,7 +239,19 @@ impl RegistryComparison<'_> {
         query: impl AsyncFn(&mut RegistryClient<'_>) -> Result<T, CommandError>,
     ) -> Result<[Option<T>; 2], CommandError> {
         let [own, other] = &mut self.registries;
-        Ok([answer(0, query(own).await)?, answer(1, query(other).await)?])
+        let (own, other) = join(query(own), query(other)).await;
+        Ok([answer(0, own)?, answer(1, other)?])
+    }
+
+    /// Like [`RegistryComparison::ask_both`], for a query with an answer for each of several things.
+    async fn ask_about_each<T>(
+        &mut self,
+        query: impl AsyncFn(&mut RegistryClient<'_>) -> Result<Vec<Result<T, CommandError>>, CommandError>,
+    ) -> Result<Vec<[Option<T>; 2]>, CommandError> {
+        let [own, other] = &mut self.registries;
+        let (own, other) = join(query(own), query(other)).await;
+        let pairs = on_side(0, own)?.into_iter().zip(on_side(1, other)?);
+        pairs.map(|(own, other)| Ok([answer(0, own)?, answer(1, other)?])).collect()
     }
 
     /// Records the states if they differ.

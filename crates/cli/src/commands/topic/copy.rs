@@ -7,7 +7,7 @@ mod writer;
 use crate::operations::completion::{group_names, topic_names};
 use crate::operations::consume::{RecordSelection, consume};
 use crate::operations::position::{POSITIONS, Position};
-use crate::operations::schedules::{ScheduleRole, schedule_role};
+use crate::operations::schedules::{ScheduleRole, schedule_role_with};
 use crate::operations::schemas::decoder::RecordDecoder;
 use crate::operations::search::SearchArgs;
 use crate::operations::target::ClusterArgs;
@@ -19,9 +19,10 @@ use crate::terminal::output::{tell, warn};
 use crate::terminal::screen::Screen;
 use clap::Args;
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClusterClient, ClusterTopic};
+use client::{ClientError, ClusterClient, ClusterTopic, NamedPartition};
+use common::types::ErrorCode;
 use config::{QUEUE_GROUPS, TopicSetting};
-use futures_util::future::try_join;
+use futures_util::future::join;
 use settings::{SourceSettings, TargetCheck};
 use std::sync::Arc;
 use storage::compress::Codec;
@@ -60,6 +61,28 @@ pub(crate) struct CopyArgs {
     decoder: Option<Arc<RecordDecoder>>,
 }
 
+struct CopySource {
+    topic: ClusterTopic,
+    /// Of the selected partitions. Empty with `--raw`.
+    leaders: Vec<(NamedPartition, i32)>,
+    settings: SourceSettings,
+    role: ScheduleRole,
+}
+
+enum CopyTarget {
+    Open(Box<TopicWriter>),
+    Missing(Box<ClusterClient>),
+}
+
+impl CopyTarget {
+    fn cluster(&self) -> &ClusterClient {
+        match self {
+            CopyTarget::Open(writer) => &writer.cluster,
+            CopyTarget::Missing(cluster) => cluster,
+        }
+    }
+}
+
 impl CopyArgs {
     /// Copies records from `cluster`, which `source` describes.
     pub async fn run(
@@ -76,47 +99,72 @@ impl CopyArgs {
         self.copy(cluster, source).await
     }
 
-    async fn copy(&self, cluster: &mut ClusterClient, source: &ClusterArgs) -> Result<(), CommandError> {
+    /// Opens the target if it exists.
+    async fn find_target(&self, source: &ClusterArgs) -> Result<CopyTarget, CommandError> {
         let other = ClusterArgs {
             bootstrap: self.to_bootstrap.clone(),
             context: self.to_context.clone(),
             ..ClusterArgs::default()
         };
         let is_other = other.bootstrap.is_some() || other.context.is_some();
-        let mut target = if is_other { other.connect().await? } else { source.connect().await? };
-        let is_same_cluster = cluster.cluster_id == target.cluster_id;
+        let mut cluster = if is_other { other.connect().await? } else { source.connect().await? };
+        match cluster.topics(std::slice::from_ref(&self.to)).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                Ok(CopyTarget::Missing(cluster.into()))
+            }
+            Err(error) => Err(error.into()),
+            Ok(_) => Ok(CopyTarget::Open(self.open_writer(cluster).await?.into())),
+        }
+    }
+
+    async fn open_writer(&self, target: ClusterClient) -> Result<TopicWriter, ClientError> {
+        TopicWriter::open(target, [&self.topic, &self.to], self.compression).await
+    }
+
+    async fn examine_source(&self, cluster: &mut ClusterClient) -> Result<CopySource, CommandError> {
+        let mut lane = cluster.lane();
+        let (found, settings) = join(
+            cluster.topics(std::slice::from_ref(&self.topic)),
+            SourceSettings::of(&mut lane, &self.topic),
+        )
+        .await;
+        let (topic, settings) = (found?.remove(0), settings?);
+        let count = topic.partitions.len();
+        if let Some(index) = self.search.partition.filter(|index| !(0..count as i32).contains(index)) {
+            return Err(CommandError::NotFound(format!("partition {index} does not exist")));
+        }
+        let is_selected = |index| !self.raw && self.search.partition.is_none_or(|wanted| wanted == index);
+        let (leaders, values) = (topic.leaders_of(is_selected)?, settings.limits().values);
+        let role = schedule_role_with(cluster, &leaders, Some(&values).filter(|it| !it.is_empty())).await?;
+        Ok(CopySource { topic, leaders, settings, role })
+    }
+
+    async fn copy(&self, cluster: &mut ClusterClient, source: &ClusterArgs) -> Result<(), CommandError> {
+        let (examined, target) = join(self.examine_source(cluster), self.find_target(source)).await;
+        let target = target?;
+        let is_same_cluster = cluster.cluster_id == target.cluster().cluster_id;
         if self.topic == self.to && is_same_cluster {
             return Err(CommandError::Usage("a topic cannot be copied to itself".into()));
         }
-        let topics = [self.topic.clone()];
-        let found = cluster.topics(&topics).await?;
-        let partitions: usize = found.iter().map(|topic| topic.partitions.len()).sum();
-        if let Some(index) = self.search.partition.filter(|index| !(0..partitions as i32).contains(index)) {
-            return Err(CommandError::NotFound(format!("partition {index} does not exist")));
-        }
-        let mut sources: Vec<_> = found.iter().flat_map(ClusterTopic::known_leaders).collect();
-        sources.retain(|((_, index), _)| self.search.partition.is_none_or(|wanted| wanted == *index));
-        if !self.raw && sources.len() < self.search.partition.map_or(partitions, |_| 1) {
-            // Fails for the partition without a leader.
-            found.iter().try_for_each(|topic| topic.leaders().map(drop))?;
-        }
-        let mut lane = cluster.lane();
-        let role = schedule_role(cluster, if self.raw { &[] } else { &sources });
-        let (role, settings) = try_join(role, SourceSettings::of(&mut lane, &self.topic)).await?;
+        let CopySource { topic, leaders, settings, role } = examined?;
         let is_schedule = role != ScheduleRole::None;
-        let configs = if is_schedule { self.prepare_schedule(cluster, &target).await? } else { vec![] };
+        let configs =
+            if is_schedule { self.prepare_schedule(cluster, target.cluster()).await? } else { vec![] };
         self.selection().check_positions(cluster).await?;
         self.confirm_skipped_jobs(&settings.limits())?;
-        for source in &found {
-            settings.create_target(&mut target, source, &self.to, is_same_cluster, &configs).await?;
-        }
-        let mut writer =
-            TopicWriter::open(target, [&self.topic, &self.to], partitions, self.compression).await?;
+        let mut writer = match target {
+            CopyTarget::Open(writer) => *writer,
+            CopyTarget::Missing(mut target) => {
+                settings.create_target(&mut target, &topic, &self.to, is_same_cluster, &configs).await?;
+                self.open_writer(*target).await?
+            }
+        };
+        writer.keeps_partitions = writer.partitions.len() == topic.partitions.len();
         writer.warns_of_schema_ids = !is_same_cluster;
         let mut stop = Interruption::listen()?;
         let outcome = if is_schedule {
             let copied =
-                stop.cancel(self.copy_pending(cluster, (&found, &sources), &role, &mut writer)).await;
+                stop.cancel(self.copy_pending(cluster, (&[topic], &leaders), &role, &mut writer)).await;
             copied.unwrap_or(Err(CommandError::Interrupted)).map_err(|error| match writer.written {
                 0 if !stop.is_received() => error,
                 count => {
@@ -125,7 +173,7 @@ impl CopyArgs {
             })
         } else {
             self.check_target(cluster, &settings.limits(), &writer, &mut stop).await?;
-            self.copy_log(cluster, &mut writer, &mut stop).await
+            self.copy_log(cluster, &[topic], &mut writer, &mut stop).await
         };
         writer.progress.end()?;
         self.search.filter.warn_of_misses();
@@ -181,10 +229,12 @@ impl CopyArgs {
     async fn copy_log(
         &self,
         cluster: &mut ClusterClient,
+        source: &[ClusterTopic],
         writer: &mut TopicWriter,
         stop: &mut Interruption,
     ) -> Result<(), CommandError> {
-        let read = consume(cluster, &self.selection(), writer, stop).await;
+        let selection = RecordSelection { described: Some(source), ..self.selection() };
+        let read = consume(cluster, &selection, writer, stop).await;
         if writer.identity.is_recreated {
             return read.outcome.map_err(|error| match self.group {
                 Some(_) => error.with_advice("use a new --group".into()),
@@ -204,6 +254,7 @@ impl CopyArgs {
     fn selection(&self) -> RecordSelection<'_> {
         RecordSelection {
             topics: std::slice::from_ref(&self.topic),
+            described: None,
             partition: self.search.partition,
             from: self.from,
             until: Some(self.search.until.unwrap_or(Position::End)),

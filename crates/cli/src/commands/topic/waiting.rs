@@ -18,21 +18,24 @@ pub async fn waiting(
     screen: &mut Screen,
     topic: &str,
 ) -> Result<(), CommandError> {
-    let (mut found, mut set_aside) = (vec![], 0);
-    for partition in schedule_partitions(cluster, topic).await? {
-        let mut pending = PendingRecords::find(cluster, &partition).await?;
-        while let Some(records) = pending.next(cluster).await? {
+    let partitions = schedule_partitions(cluster, topic).await?;
+    let read = async |lane: &mut ClusterClient, partition: (NamedPartition, i32)| {
+        let (mut pending, mut found) = (PendingRecords::find(lane, &partition).await?, vec![]);
+        while let Some(records) = pending.next(lane).await? {
             for (at, record) in records {
                 let aside = SetAsideRecord::of(at.due, &record);
-                set_aside += usize::from(aside.is_some());
+                let is_aside = aside.is_some();
                 let (at, record) = aside.map_or((at, record), |aside| (aside.at, aside.record));
-                found.push((at, partition.0.1, text(record.key.as_deref())));
+                found.push((at, partition.0.1, text(record.key.as_deref()), is_aside));
             }
         }
-    }
+        Ok::<_, CommandError>(found)
+    };
+    let mut found = Vec::from_iter(cluster.in_lanes(partitions, read).await?.into_iter().flatten());
     found.sort();
+    let set_aside = found.iter().filter(|(.., is_aside)| *is_aside).count();
     let mut table = Table::new(&["due", "partition", "offset", "key"]);
-    for (DueRecord { due, offset }, partition, key) in found {
+    for (DueRecord { due, offset }, partition, key, _) in found {
         table.push([due.into(), partition.into(), offset.into(), key.into()]);
     }
     screen.show(table)?;

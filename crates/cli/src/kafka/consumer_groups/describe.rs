@@ -2,7 +2,7 @@
 
 use super::tables::{GroupStateRow, member_columns, partition_columns};
 use crate::kafka::columns::{Columns, or_none, partition_list};
-use crate::operations::groups::{GroupLagRow, lag};
+use crate::operations::groups::GroupLagRow;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::tell_apart;
 use client::{ClusterClient, ConsumerGroup, GroupConsumer, NamedPartition};
@@ -26,13 +26,13 @@ fn check_group(name: &str, group: &ConsumerGroup) -> Result<(), CommandError> {
 }
 
 /// The offsets of the group. First those of the members with the most partitions.
-pub async fn offsets(
-    cluster: &mut ClusterClient,
+pub fn offsets(
     name: &str,
+    group: &ConsumerGroup,
+    mut rows: Vec<GroupLagRow>,
     verbose: bool,
 ) -> Result<Columns, CommandError> {
-    let (group, mut rows) = lag(cluster, name).await?;
-    check_group(name, &group)?;
+    check_group(name, group)?;
     let order = |row: &GroupLagRow| match &row.owner {
         Some(owner) => (-(owner.partitions.len() as i64), owner.id.clone()),
         None => (0, String::new()),
@@ -57,13 +57,8 @@ pub async fn offsets(
     Ok(columns)
 }
 
-pub async fn members(
-    cluster: &mut ClusterClient,
-    name: &str,
-    verbose: bool,
-) -> Result<Columns, CommandError> {
-    let group = cluster.group(name).await?;
-    check_group(name, &group)?;
+pub fn members(name: &str, group: &ConsumerGroup, verbose: bool) -> Result<Columns, CommandError> {
+    check_group(name, group)?;
     let members = &group.members;
     let mut columns = member_columns(name, members, 15);
     if verbose {
@@ -85,9 +80,13 @@ fn assignment(partitions: &[NamedPartition]) -> String {
     or_none(Some(partition_list(partitions)).filter(|list| !list.is_empty()))
 }
 
-pub async fn state(cluster: &mut ClusterClient, name: &str, verbose: bool) -> Result<Columns, CommandError> {
-    let group = cluster.group(name).await?;
-    check_group(name, &group)?;
+pub fn state(
+    cluster: &ClusterClient,
+    name: &str,
+    group: &ConsumerGroup,
+    verbose: bool,
+) -> Result<Columns, CommandError> {
+    check_group(name, group)?;
     let assignor = Some(&group.assignor).filter(|assignor| !assignor.is_empty());
     let mut row = GroupStateRow::new(cluster, name, group.coordinator, "  ");
     row.add("ASSIGNMENT-STRATEGY", 20, or_none(assignor));

@@ -17,11 +17,12 @@ pub(super) use options::{ChosenGroups, GroupViewOptions, ResetMode, only_group};
 pub(super) use tables::{GroupStateRow, member_columns, partition_columns};
 
 use super::{ConnectionOptions, ToolOptions, print_failure, succeed_if};
+use crate::operations::groups::lag_of_each;
 use crate::operations::partitions::PartitionChoice;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser};
-use client::ClusterClient;
+use client::{ClientError, ClusterClient};
 use common::types::whole_match;
 use std::ffi::OsString;
 use std::io::Write;
@@ -125,13 +126,18 @@ impl GroupsOptions {
     }
 
     async fn describe(&self, cluster: &mut ClusterClient, groups: &[String]) -> Result<(), CommandError> {
-        for group in groups {
-            let table = if self.members {
-                describe::members(cluster, group, self.verbose).await?
-            } else if self.state.is_some() {
-                describe::state(cluster, group, self.verbose).await?
-            } else {
-                describe::offsets(cluster, group, self.verbose).await?
+        let described = cluster.describe_groups(groups).await;
+        let mut lags = vec![].into_iter();
+        if !self.members && self.state.is_none() {
+            let found = Vec::from_iter(groups.iter().flat_map(|name| &described[name]));
+            lags = lag_of_each(cluster, &found).await?.into_iter();
+        }
+        for name in groups {
+            let group = described[name].as_ref().map_err(ClientError::clone)?;
+            let table = match lags.next() {
+                Some(rows) => describe::offsets(name, group, rows, self.verbose)?,
+                None if self.members => describe::members(name, group, self.verbose)?,
+                None => describe::state(cluster, name, group, self.verbose)?,
             };
             if !table.is_empty() {
                 writeln!(stdout(), "\n{table}")?;
@@ -148,16 +154,15 @@ impl GroupsOptions {
         if !self.mode.execute && !self.mode.dry_run {
             tell("WARN: No action will be performed as the --execute option is missing.")?;
         }
-        let mut resets = vec![];
-        for group in groups {
-            let Some(offsets) = self.reset.plan(cluster, group, &self.topic, groups.len() == 1).await? else {
-                continue;
-            };
-            if self.mode.execute && !offsets.is_empty() {
-                cluster.commit(group, &offsets).await?;
+        let reset = async |lane: &mut ClusterClient, group: String| {
+            let planned = self.reset.plan(lane, &group, &self.topic, groups.len() == 1).await?;
+            if let Some(offsets) = planned.as_ref().filter(|offsets| self.mode.execute && !offsets.is_empty())
+            {
+                lane.commit(&group, offsets).await?;
             }
-            resets.push((group.clone(), offsets));
-        }
+            Ok::<_, CommandError>(planned.map(|offsets| (group, offsets)))
+        };
+        let resets = Vec::from_iter(cluster.in_lanes(groups.to_vec(), reset).await?.into_iter().flatten());
         print_resets(&resets, self.mode.export, NAME_WIDTH)?;
         succeed_if(resets.len() == groups.len())
     }

@@ -170,6 +170,28 @@ impl Consumption<'_> {
         }
     }
 
+    /// The first offsets, the ends of a selection that has some, and the last stable offsets if they cost no time.
+    async fn bounds(
+        &mut self,
+        partitions: &[(NamedPartition, i32)],
+    ) -> Result<[BTreeMap<NamedPartition, i64>; 3], ClientError> {
+        let from = self.since.map_or(self.selection.from, Position::Time);
+        let until =
+            self.selection.until.map(|until| if self.before.is_some() { Position::End } else { until });
+        if (from, until) == (Position::Start, Some(Position::End)) {
+            return self
+                .cluster
+                .offsets_at(partitions, [OffsetAt::Start, OffsetAt::End, OffsetAt::StableEnd])
+                .await;
+        }
+        let positions = self.resolve(from, partitions).await?;
+        let ends = match until {
+            Some(until) => self.resolve(until, partitions).await?,
+            None => BTreeMap::new(),
+        };
+        Ok([positions, ends, BTreeMap::new()])
+    }
+
     /// The next records, or none after a while.
     async fn next(&mut self, sink: &mut impl RecordSink) -> Result<ConsumedSlice, CommandError> {
         if let Some(member) = &mut self.member
@@ -253,7 +275,10 @@ impl Consumption<'_> {
 
     /// Finds the partitions to read, and the offsets to begin at.
     async fn begin(&mut self) -> Result<(), CommandError> {
-        let topics = self.cluster.topics(self.selection.topics).await?;
+        let topics = match self.selection.described.filter(|_| self.initial.is_empty()) {
+            Some(described) => described.to_vec(),
+            None => self.cluster.topics(self.selection.topics).await?,
+        };
         let mut partitions = selected(&topics, self.selection)?;
         self.partition_count = partitions.len();
         if self.initial.is_empty() {
@@ -276,8 +301,8 @@ impl Consumption<'_> {
                 self.miss(format!("{others} of {all} assigned to other group members"), false);
             }
         }
-        self.positions =
-            self.resolve(self.since.map_or(self.selection.from, Position::Time), &partitions).await?;
+        let [positions, mut ends, stable] = self.bounds(&partitions).await?;
+        self.positions = positions;
         let added = self.positions.iter_mut().filter(|(place, _)| !self.initial.contains(*place));
         added.for_each(|(_, position)| *position = 0);
         self.report_late_start(&committed);
@@ -287,12 +312,11 @@ impl Consumption<'_> {
             self.enter_range(&partitions).await?;
         }
         self.written = self.positions.clone();
-        if let Some(until) = self.selection.until {
-            let until = if self.before.is_some() { Position::End } else { until };
-            let mut ends = self.resolve(until, &partitions).await?;
+        if self.selection.until.is_some() {
             if self.selection.committed {
-                let unread =
-                    partitions.iter().filter(|(place, _)| self.positions.get(place) < ends.get(place));
+                let unread = partitions
+                    .iter()
+                    .filter(|(place, _)| self.positions.get(place).max(stable.get(place)) < ends.get(place));
                 let unread: Vec<_> = unread.cloned().collect();
                 let blocked =
                     limit_to_stable(self.cluster, &unread, &mut ends, self.selection.is_strict).await?;
@@ -355,8 +379,7 @@ impl Consumption<'_> {
 
     /// Corrects positions outside of their partitions: retention may have deleted the next records.
     async fn enter_range(&mut self, partitions: &[(NamedPartition, i32)]) -> Result<(), ClientError> {
-        let starts = self.cluster.offsets(partitions, OffsetAt::Start).await?;
-        let ends = self.cluster.offsets(partitions, OffsetAt::End).await?;
+        let [starts, ends] = self.cluster.offsets_at(partitions, [OffsetAt::Start, OffsetAt::End]).await?;
         let mut deleted = 0;
         for (place, position) in &mut self.positions {
             if let (Some(start), Some(end)) = (starts.get(place), ends.get(place)) {

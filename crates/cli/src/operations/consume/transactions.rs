@@ -53,8 +53,7 @@ async fn waiting_partitions(
     partitions: &[(NamedPartition, i32)],
     positions: &BTreeMap<NamedPartition, i64>,
 ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
-    let ends = cluster.offsets(partitions, OffsetAt::End).await?;
-    let mut stable = cluster.offsets(partitions, OffsetAt::StableEnd).await?;
+    let [ends, mut stable] = cluster.offsets_at(partitions, [OffsetAt::End, OffsetAt::StableEnd]).await?;
     stable.retain(|place, stable| match (positions.get(place), ends.get(place)) {
         (Some(position), Some(end)) => (*stable..*end).contains(position),
         _ => false,

@@ -1,10 +1,11 @@
 //! The records that a share group has dead-lettered, and that a redrive would return.
 
 use crate::terminal::error::CommandError;
-use client::{ClientError, ClusterClient, ConfigOwner, GivenUpList, NamedPartition};
+use client::{ClientError, ClusterClient, ConfigOwner, GivenUpList, IdentifiedPartitions, NamedPartition};
 use common::types::{ErrorCode, Uuid};
 pub use config::DEAD_LETTER_TOPIC;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 
 /// With the ids of their topics.
 pub(crate) type GivenUpByPartition = BTreeMap<NamedPartition, (Uuid, GivenUpList)>;
@@ -27,10 +28,21 @@ pub async fn dead_letter_topic(cluster: &mut ClusterClient, group: &str) -> Resu
     })
 }
 
-/// The dead-lettered records of a group that a redrive would return. 0 if the user may not list them.
-pub async fn awaiting_redrive(cluster: &mut ClusterClient, group: &str) -> i64 {
-    let listed = list_given_up(&mut cluster.optional(), group, false).await.unwrap_or_default();
-    listed.values().map(|(_, list)| list.record_count()).sum()
+/// The dead-lettered records of each group that a redrive would return. Omits the groups that cannot be described.
+pub async fn awaiting_redrive(cluster: &mut ClusterClient, groups: &[String]) -> BTreeMap<String, i64> {
+    let counts = cluster.optional().given_up_counts(groups).await.into_iter();
+    let counts = Vec::from_iter(counts.filter_map(|(group, count)| Some((group, count.ok()?))));
+    // The coordinator also counts the records that are deleted together with their dead letters.
+    let correct = async |lane: &mut ClusterClient, (group, mut count): (String, i64)| {
+        if count > 0
+            && let Ok(listed) = list_given_up(&mut lane.optional(), &group, false).await
+        {
+            count = listed.values().map(|(_, list)| list.record_count()).sum();
+        }
+        Ok::<_, Infallible>((group, count))
+    };
+    let Ok(counts) = cluster.in_lanes(counts, correct).await;
+    BTreeMap::from_iter(counts)
 }
 
 /// The times since which a group has its states, for the partitions in which it has finished a record. `None` if they
@@ -63,19 +75,18 @@ pub async fn list_given_up(
     } else {
         cluster.shared_offsets(group).await?
     };
-    for (place, offsets) in offsets {
-        let (Some(_), Some(topic)) = (offsets.start, topic_id(cluster, &place).await?) else { continue };
-        let mut listed = cluster.optional_if(!needs_all).list_given_up(group, topic, &place).await;
-        if !needs_all
-            && listed.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::GroupAuthorizationFailed))
-        {
-            // This denial fails the command, so it belongs in the audit log.
-            listed = cluster.list_given_up(group, topic, &place).await;
-        }
-        match listed {
+    let started = offsets.into_iter().filter(|(_, offsets)| offsets.start.is_some()).map(|(place, _)| place);
+    let partitions = topic_ids(cluster, started.collect()).await?;
+    let mut lists = cluster.optional_if(!needs_all).list_given_up(group, &partitions).await;
+    if !needs_all && lists.as_ref().is_err_and(|it| it.code() == Some(ErrorCode::GroupAuthorizationFailed)) {
+        // This denial fails the command, so it belongs in the audit log.
+        lists = cluster.list_given_up(group, &partitions).await;
+    }
+    for (place, list) in lists? {
+        match list {
             // The user could not return these records.
             Err(error) if !needs_all && error.code() == Some(ErrorCode::TopicAuthorizationFailed) => {}
-            listed => found.extend(listed?.map(|list| (place, (topic, list)))),
+            list => _ = found.insert(place.clone(), (partitions[&place], list?)),
         }
     }
     Ok(found)
@@ -84,21 +95,27 @@ pub async fn list_given_up(
 /// The id of a partition's topic. `None` if the partition does not exist.
 pub async fn topic_id(
     cluster: &mut ClusterClient,
-    (topic, partition): &NamedPartition,
+    place: &NamedPartition,
 ) -> Result<Option<Uuid>, ClientError> {
-    let topics = match cluster.topics(std::slice::from_ref(topic)).await {
-        Err(error)
-            if matches!(
-                error.code(),
-                Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)
-            ) =>
-        {
-            return Ok(None);
+    Ok(topic_ids(cluster, vec![place.clone()]).await?.remove(place))
+}
+
+/// Omits the partitions that do not exist.
+pub async fn topic_ids(
+    cluster: &mut ClusterClient,
+    places: Vec<NamedPartition>,
+) -> Result<IdentifiedPartitions, ClientError> {
+    let names = BTreeSet::from_iter(places.iter().map(|(topic, _)| topic.clone()));
+    let mut topics = BTreeMap::new();
+    for topic in cluster.each_topic(&Vec::from_iter(names)).await? {
+        match topic.as_ref().map_err(ClientError::code) {
+            Err(Some(ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopicException)) => {}
+            _ => topics.extend([topic.map(|it| (it.name, (it.id, 0..it.partitions.len() as i32)))?]),
         }
-        topics => topics?,
+    }
+    let with_id = |place: NamedPartition| {
+        let (id, _) = topics.get(&place.0).filter(|(_, indexes)| indexes.contains(&place.1))?;
+        Some((place, *id))
     };
-    Ok(topics
-        .first()
-        .filter(|topic| (0..topic.partitions.len() as i32).contains(partition))
-        .map(|topic| topic.id))
+    Ok(places.into_iter().filter_map(with_id).collect())
 }

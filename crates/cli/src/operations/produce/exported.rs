@@ -2,8 +2,10 @@
 
 use crate::terminal::record_lines::InputRecord;
 use schema::ValueTypes;
-use serde::Deserialize;
+use serde::de::{self, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
+use std::fmt;
 
 /// The start of every exported line.
 pub const PREFIX: &[u8] = br#"{"topic":"#;
@@ -12,16 +14,16 @@ const INSPECTED_BYTES: usize = 16 << 10;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ExportedRecord {
+struct ExportedRecord<C: Default> {
     topic: Option<String>,
     partition: Option<u32>,
     offset: Option<i64>,
     timestamp: Option<i64>,
     #[serde(default)]
-    key: Value,
+    key: C,
     /// Required, so that an omission does not become a tombstone.
-    value: Value,
-    headers: Option<Vec<ExportedHeader>>,
+    value: C,
+    headers: Option<Vec<ExportedHeader<C>>>,
     #[serde(rename = "deliveries")]
     _deliveries: Option<i16>,
     key_schema: Option<Box<ValueTypes>>,
@@ -30,9 +32,41 @@ struct ExportedRecord {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct ExportedHeader {
+struct ExportedHeader<C> {
     key: String,
-    value: Value,
+    value: C,
+}
+
+/// A key or a value: a string, null or `{"hex":"00ff"}`.
+#[derive(Default)]
+struct Content(Option<Vec<u8>>);
+
+impl<'de> Deserialize<'de> for Content {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Content, D::Error> {
+        from.deserialize_any(Content::default())
+    }
+}
+
+impl<'de> Visitor<'de> for Content {
+    type Value = Content;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a key or value")
+    }
+
+    fn visit_unit<E>(self) -> Result<Content, E> {
+        Ok(Content(None))
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Content, E> {
+        Ok(Content(Some(text.into())))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Content, A::Error> {
+        let digits = members.next_entry::<String, String>()?.filter(|(name, _)| name == "hex");
+        let bytes = digits.and_then(|(_, digits)| hex::decode(digits).ok());
+        Ok(Content(Some(bytes.ok_or_else(|| de::Error::invalid_type(de::Unexpected::Map, &self))?)))
+    }
 }
 
 /// Whether the line has the fields of an exported record, and no others.
@@ -40,7 +74,7 @@ pub(crate) fn is_exported(line: &[u8]) -> bool {
     line.starts_with(PREFIX)
         && matches!(
             serde_json::from_slice(line),
-            Ok(ExportedRecord {
+            Ok(ExportedRecord::<Value> {
                 topic: Some(_),
                 partition: Some(_),
                 offset: Some(_),
@@ -65,39 +99,28 @@ pub(crate) fn resembles_export(start: &[u8]) -> bool {
 
 /// The error is a message.
 pub fn parse(line: &[u8]) -> Result<InputRecord, String> {
-    let record: ExportedRecord = serde_json::from_slice(line).map_err(|error| {
-        let why = error.to_string().replace(" line 1 column", " column");
-        let is_spread = error.is_eof() || line.trim_ascii_start().starts_with(b"[");
-        let advice = if is_spread { "; write one record per line, as jq -c does" } else { "" };
-        format!(
-            "expected a record in the format of drave consume --output json: {}{advice}",
-            why.escape_debug()
-        )
-    })?;
+    let record: ExportedRecord<Content> = serde_json::from_slice(line).map_err(|_| fault_of(line))?;
     if record.timestamp.is_some_and(|timestamp| timestamp < -1) {
         return Err("the timestamp is negative".into());
     }
-    let header = |header: ExportedHeader| Ok((header.key.into_bytes(), bytes(header.value)?));
     Ok(InputRecord {
-        key: bytes(record.key)?,
-        value: bytes(record.value)?,
-        headers: record.headers.into_iter().flatten().map(header).collect::<Result<_, String>>()?,
+        key: record.key.0,
+        value: record.value.0,
+        headers: record.headers.into_iter().flatten().map(|it| (it.key.into_bytes(), it.value.0)).collect(),
         timestamp: record.timestamp,
         partition: record.partition.map(|index| index as usize),
         types: [record.key_schema, record.value_schema],
     })
 }
 
-fn bytes(content: Value) -> Result<Option<Vec<u8>>, String> {
-    let decoded = match content {
-        Value::Null => return Ok(None),
-        Value::String(text) => Some(text.into_bytes()),
-        Value::Object(fields) if fields.len() == 1 => {
-            fields.get("hex").and_then(Value::as_str).and_then(|digits| hex::decode(digits).ok())
-        }
-        _ => None,
+fn fault_of(line: &[u8]) -> String {
+    let Err(error) = serde_json::from_slice::<ExportedRecord<Value>>(line) else {
+        return r#"a key or value must be a string, null or {"hex":"00ff"}"#.into();
     };
-    decoded.map(Some).ok_or_else(|| r#"a key or value must be a string, null or {"hex":"00ff"}"#.into())
+    let why = error.to_string().replace(" line 1 column", " column");
+    let is_spread = error.is_eof() || line.trim_ascii_start().starts_with(b"[");
+    let advice = if is_spread { "; write one record per line, as jq -c does" } else { "" };
+    format!("expected a record in the format of drave consume --output json: {}{advice}", why.escape_debug())
 }
 
 #[cfg(test)]
@@ -110,6 +133,7 @@ mod tests {
             r#"{"key":"a"}"#,
             r#"{"value":1}"#,
             r#"{"value":"a","vaule":"b"}"#,
+            r#"{"value":{"hex":"00","more":"00"}}"#,
             r#"{"value":{"hex":"f"}}"#,
             r#"{"value":{"hex":"+f"}}"#,
             r#"{"value":"a","timestamp":-2}"#,

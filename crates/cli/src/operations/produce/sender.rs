@@ -110,6 +110,7 @@ impl<'a> LineProducer<'a> {
             async { Ok(timeout(PRODUCER_ID_TIME, for_id.new_producer()).await.ok().and_then(Result::ok)) };
         let (found, limits, producer) = try_join3(cluster.create_by_use(&names), limits, producer).await?;
         let (leaders, limits) = (targets(&found[0], options.partition)?, limits?);
+        let identity = TopicIdentity::of(&found);
         let mut writer = BatchWriter::new(WriterOptions {
             codec: options.codec,
             batch_records: options.batch_records as usize,
@@ -117,14 +118,15 @@ impl<'a> LineProducer<'a> {
             wait: options.wait,
             outwaits_queue: options.outwaits_queue,
             tag: None,
-        });
+        })
+        .with_ids(identity.ids());
         for (place, leader) in &leaders {
             writer.add_partition(place.clone(), *leader, producer.unwrap_or(ProducerFields::NONE));
         }
         Ok(LineProducer {
             leaders,
             limits,
-            identity: TopicIdentity::of(&found),
+            identity,
             writer,
             failure: None,
             cluster,
@@ -156,6 +158,7 @@ impl<'a> LineProducer<'a> {
         let chunks = InputReader { lines, format, max_line_bytes, encoders }.start(input)?;
         let mut stop = std::mem::take(&mut self.stop);
         let read = stop.cancel(self.take_input(chunks)).await.unwrap_or(Err(CommandError::Interrupted));
+        let was_busy = !self.writer.is_idle();
         // The lines that were read are written even after an error in a later one, or after a signal.
         let written = match stop.cancel(self.drain()).await {
             Some(written) => written,
@@ -167,8 +170,14 @@ impl<'a> LineProducer<'a> {
             }
         };
         let outcome = async {
-            written.and(read)?;
-            stop.cancel(self.identity.verify(self.cluster)).await.ok_or(CommandError::Interrupted)??;
+            let sent = written.and(read);
+            if matches!(sent, Ok(()) | Err(CommandError::Client(_))) {
+                let failure = if let Err(CommandError::Client(error)) = &sent { Some(error) } else { None };
+                let is_checked = was_busy && !self.writer.has_sent_names();
+                let verified = self.identity.verify_writes(self.cluster, is_checked, failure);
+                stop.cancel(verified).await.ok_or(CommandError::Interrupted)??;
+            }
+            sent?;
             // Ctrl-C also ends the writer of the pipe, and the end of the input can arrive before the signal.
             stop.cancel(tokio::task::yield_now()).await.ok_or(CommandError::Interrupted)
         };

@@ -23,6 +23,8 @@ use transport::http::{HttpClient, HttpError, HttpLimits, HttpLogin};
 const LIMITS: HttpLimits = HttpLimits { timeout: Duration::from_secs(30), max_response_bytes: 64 << 20 };
 /// Over HTTP, each has a connection.
 const PARALLEL_REQUESTS: usize = 8;
+/// The subjects, ids or changes that a command has in flight.
+pub const PAGE: usize = 500;
 const FAILOVER_TIME: Duration = Duration::from_secs(10);
 const HEADERS: [(&str, &str); 3] = [
     ("accept", "application/vnd.schemaregistry.v1+json, application/json, */*;q=0.1"),
@@ -153,16 +155,20 @@ impl<'a> RegistryClient<'a> {
     }
 
     pub async fn call(&mut self, method: &str, target: String, body: Value) -> Result<Value, CommandError> {
-        let request = RegistryRequest::new(
-            method,
-            target,
-            if body.is_null() { String::new() } else { body.to_string() },
-        );
+        let request = request_with(method, target, &body);
         let response = match self {
             RegistryClient::Http(client) => over_http(client, request).await?,
             RegistryClient::Cluster(cluster) => Box::pin(over_kafka(cluster, &request)).await?,
         };
         content(response)
+    }
+
+    /// Sends changes that can be repeated, all at once. Returns whether each has succeeded. Over HTTP they could
+    /// overtake each other, so none is sent.
+    pub async fn call_ahead(&mut self, requests: &[RegistryRequest]) -> Vec<bool> {
+        let RegistryClient::Cluster(cluster) = self else { return vec![] };
+        let responses = cluster.ask_registry(requests).await.into_iter();
+        responses.map(|response| response.is_ok_and(|it| it.is_success())).collect()
     }
 
     /// Has many requests in flight. A failure that is no answer about its target fails them all.
@@ -205,27 +211,34 @@ impl<'a> RegistryClient<'a> {
 
     /// Also those that are soft-deleted, which are marked.
     pub async fn versions(&mut self, subject: &str) -> Result<Vec<SubjectVersion>, CommandError> {
-        Ok(self.versions_of_each(&[subject]).await?.remove(0))
+        self.versions_of_each(&[subject]).await?.remove(0)
     }
 
     pub async fn versions_of_each(
         &mut self,
         subjects: &[&str],
-    ) -> Result<Vec<Vec<SubjectVersion>>, CommandError> {
+    ) -> Result<Vec<Result<Vec<SubjectVersion>, CommandError>>, CommandError> {
         let lists =
             subjects.iter().flat_map(|it| [versions_of(it), format!("{}?deleted=true", versions_of(it))]);
         let mut lists = self.get_each::<Vec<i32>>(lists.collect()).await?.into_iter();
-        let (mut targets, mut states) = (vec![], vec![]);
+        let (mut targets, mut states, mut versions) = (vec![], vec![], vec![]);
         for (index, subject) in subjects.iter().enumerate() {
-            let live = if_found(lists.next().transpose())?.flatten().unwrap_or_default();
-            for number in lists.next().transpose()?.unwrap_or_default() {
-                targets.push(format!("{}/{number}?deleted=true", versions_of(subject)));
-                states.push((index, !live.contains(&number)));
-            }
+            let (live, all) = (if_found(lists.next().transpose()), lists.next().transpose());
+            versions.push(live.and_then(|live| {
+                let live = live.flatten().unwrap_or_default();
+                for number in all?.unwrap_or_default() {
+                    targets.push(format!("{}/{number}?deleted=true", versions_of(subject)));
+                    states.push((index, !live.contains(&number)));
+                }
+                Ok(vec![])
+            }));
         }
-        let mut versions = vec![vec![]; subjects.len()];
         for ((index, is_deleted), found) in states.into_iter().zip(self.get_each(targets).await?) {
-            versions[index].push(SubjectVersion { deleted: Some(is_deleted), ..found? });
+            match (&mut versions[index], found) {
+                (Ok(own), Ok(found)) => own.push(SubjectVersion { deleted: Some(is_deleted), ..found }),
+                (own @ Ok(_), Err(error)) => *own = Err(error),
+                (Err(_), _) => {}
+            }
         }
         Ok(versions)
     }
@@ -260,8 +273,24 @@ impl<'a> RegistryClient<'a> {
 
     /// `None` if the subject has no mode of its own, or if the registry has no modes.
     pub async fn mode(&mut self, subject: Option<&str>) -> Result<Option<String>, CommandError> {
-        let found: Option<Value> = if_found(self.get(setting_of("mode", subject)).await)?;
-        Ok(found.and_then(|it| it["mode"].as_str().map(Into::into)))
+        mode_in(self.get(setting_of("mode", subject)).await)
+    }
+
+    /// Like [`RegistryClient::mode`].
+    pub async fn mode_of_each(
+        &mut self,
+        subjects: &[&str],
+    ) -> Result<Vec<Result<Option<String>, CommandError>>, CommandError> {
+        Ok(self.setting_of_each("mode", subjects).await?.into_iter().map(mode_in).collect())
+    }
+
+    /// `kind` is `config` or `mode`.
+    pub async fn setting_of_each<T: DeserializeOwned>(
+        &mut self,
+        kind: &str,
+        subjects: &[&str],
+    ) -> Result<Vec<Result<T, CommandError>>, CommandError> {
+        self.get_each(subjects.iter().map(|subject| setting_of(kind, Some(subject))).collect()).await
     }
 
     /// Reads the schema's references too.
@@ -273,6 +302,11 @@ impl<'a> RegistryClient<'a> {
         }
         Ok(ParsedSchema::new(&imports)?)
     }
+}
+
+/// A null body is none.
+pub fn request_with(method: &str, target: String, body: &Value) -> RegistryRequest {
+    RegistryRequest::new(method, target, if body.is_null() { String::new() } else { body.to_string() })
 }
 
 async fn over_http(client: &HttpClient, request: RegistryRequest) -> Result<RegistryResponse, RegistryError> {
@@ -322,6 +356,10 @@ fn content(response: RegistryResponse) -> Result<Value, CommandError> {
     let message = format!("the schema registry responded with status {}", response.status);
     let plain = RegistryError { error_code: response.status.into(), message };
     Err(serde_json::from_str(&response.body).unwrap_or(plain).into())
+}
+
+fn mode_in(answer: Result<Value, CommandError>) -> Result<Option<String>, CommandError> {
+    Ok(if_found(answer)?.and_then(|it| it["mode"].as_str().map(Into::into)))
 }
 
 fn unexpected(error: serde_json::Error) -> CommandError {

@@ -63,7 +63,9 @@ struct Scanner<'a>(&'a [u8]);
 
 impl<'a> Scanner<'a> {
     fn skip(&mut self, byte: u8) -> bool {
-        self.0 = self.0.trim_ascii_start();
+        if self.0.first().is_some_and(|first| *first <= b' ') {
+            self.0 = self.0.trim_ascii_start();
+        }
         let is_next = self.0.first() == Some(&byte);
         self.0 = &self.0[usize::from(is_next)..];
         is_next

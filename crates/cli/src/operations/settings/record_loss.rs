@@ -3,7 +3,7 @@
 use super::SettingChanges;
 use crate::operations::health::clock_warnings;
 use crate::operations::replicas::ReplicaSizes;
-use crate::operations::topics::records_before;
+use crate::operations::topics::records_by_topic;
 use crate::terminal::duration::duration_text;
 use crate::terminal::output::bytes;
 use client::{ClientError, ClusterClient, ConfigOwner, DescribedConfig, OffsetAt};
@@ -13,7 +13,7 @@ use config::{
     CLEANUP_POLICY, GroupSetting, Overrides, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, SHARE_FILTER,
     TopicFeature, TopicPolicy, TopicSetting, inherits_compaction, schedule_target,
 };
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -44,7 +44,7 @@ struct DeletionRules {
     target: String,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum LossCause {
     Age(u64),
     Size(u64),
@@ -78,13 +78,24 @@ pub async fn losses(
         described => described?,
     };
     let deadline = Instant::now() + COUNT_TIMEOUT;
+    let affected = Vec::from_iter(described.iter().map(|(topic, configs)| (topic, changes.causes(configs))));
+    let mut by_cause = BTreeMap::<&LossCause, Vec<String>>::new();
+    for (topic, causes) in &affected {
+        causes.iter().for_each(|cause| by_cause.entry(cause).or_default().push(topic.to_string()));
+    }
+    let mut counts = BTreeMap::new();
+    for (cause, topics) in by_cause {
+        if let Ok(Ok(found)) = timeout_at(deadline, cause.records(cluster, &topics)).await {
+            counts.insert(cause, found);
+        }
+    }
     let (mut lines, mut is_by_age) = (vec![], false);
-    for (topic, configs) in described {
-        for cause in changes.causes(&configs) {
-            let records = match timeout_at(deadline, cause.records(cluster, &topic)).await {
-                Ok(Ok(0)) => continue,
-                Ok(Ok(count)) => format!("up to {}", counted(count, "record")),
-                _ => "an unknown number of records".to_owned(),
+    for (topic, causes) in &affected {
+        for cause in causes {
+            let records = match counts.get(cause).and_then(|found| found.get(*topic)) {
+                Some(0) => continue,
+                Some(count) => format!("up to {}", counted(count, "record")),
+                None => "an unknown number of records".to_owned(),
             };
             lines.push(format!("topic {topic} will lose {records}: {cause}"));
             is_by_age |= matches!(cause, LossCause::Age(_));
@@ -220,24 +231,35 @@ impl DeletionRules {
 }
 
 impl LossCause {
-    /// An upper bound for the number of stored records that are affected.
-    async fn records(&self, cluster: &mut ClusterClient, topic: &str) -> Result<i64, ClientError> {
-        let mut partitions = vec![];
-        for topic in cluster.topics(&[topic.to_owned()]).await? {
-            partitions.extend(topic.leaders()?);
+    /// An upper bound for the number of stored records that are affected. Omits the topics with an offline partition.
+    async fn records(
+        &self,
+        cluster: &mut ClusterClient,
+        topics: &[String],
+    ) -> Result<BTreeMap<String, i64>, ClientError> {
+        let (mut counts, mut partitions) = (BTreeMap::new(), vec![]);
+        for topic in cluster.each_topic(topics).await?.into_iter().flatten() {
+            if let Ok(leaders) = topic.leaders() {
+                partitions.extend(leaders);
+                counts.insert(topic.name, 0);
+            }
         }
-        if let LossCause::Size(limit) = self
+        if let LossCause::Size(limit) = self {
             // The sizes omit remote records. Brokers without tiered storage may reject this request.
-            && !matches!(records_before(cluster, &partitions, OffsetAt::LocalStart).await, Ok(1..))
-            && let Ok(sizes) = ReplicaSizes::read(cluster).await
-        {
-            partitions.retain(|(place, _)| sizes.largest(place) as u64 > *limit);
+            let remote =
+                records_by_topic(cluster, &partitions, OffsetAt::LocalStart).await.unwrap_or_default();
+            if let Ok(sizes) = ReplicaSizes::read(cluster).await {
+                partitions.retain(|(place, _)| {
+                    remote.get(&place.0) > Some(&0) || sizes.largest(place) as u64 > *limit
+                });
+            }
         }
         let end = match self {
             LossCause::Age(ms) => OffsetAt::Time(Clock::wall().unix_ms().saturating_sub_unsigned(*ms)),
             _ => OffsetAt::End,
         };
-        records_before(cluster, &partitions, end).await
+        counts.extend(records_by_topic(cluster, &partitions, end).await?);
+        Ok(counts)
     }
 }
 

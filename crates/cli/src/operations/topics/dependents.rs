@@ -23,6 +23,8 @@ pub(crate) struct TopicDependents {
     senders: BTreeMap<String, BTreeSet<String>>,
     /// The groups, by their dead-letter topic.
     writers: BTreeMap<String, Vec<String>>,
+    /// The dead letters of those groups that a redrive would return.
+    awaiting: BTreeMap<String, i64>,
     /// A node has not responded.
     is_incomplete: bool,
 }
@@ -39,6 +41,9 @@ impl TopicDependents {
             found.is_incomplete |= reported.map_or(true, |it| it.is_err_and(|error| error.is_outage()));
         }
         found.writers = cluster.dead_letter_writers().await;
+        let writers =
+            Vec::from_iter(topics.iter().filter_map(|topic| found.writers.get(topic)).flatten().cloned());
+        found.awaiting = awaiting_redrive(cluster, &writers).await;
         let schedules = Vec::from_iter(found.pending.keys().cloned());
         for (name, configs) in
             cluster.optional().each_config(ConfigOwner::Topic, &schedules).await.unwrap_or_default()
@@ -74,7 +79,7 @@ impl TopicDependents {
 
     /// The warnings for one topic that is about to be emptied or deleted. An empty topic has no records to lose,
     /// although the lag of a group still counts the deleted ones.
-    pub async fn warnings(&self, cluster: &mut ClusterClient, topic: &str, is_empty: bool) -> Vec<String> {
+    pub fn warnings(&self, topic: &str, is_empty: bool) -> Vec<String> {
         let list = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
         let mut warnings = Vec::from_iter(self.is_incomplete.then(|| {
             format!("a node is not responding, so further groups or schedules may depend on {topic}")
@@ -83,7 +88,7 @@ impl TopicDependents {
             self.senders.get(topic).map(|it| format!("schedules that deliver to {topic}: {}", list(it))),
         );
         for group in self.writers.get(topic).into_iter().flatten() {
-            warnings.push(match awaiting_redrive(cluster, group).await {
+            warnings.push(match self.awaiting.get(group).copied().unwrap_or(0) {
                 _ if is_empty => format!("{topic} is the dead-letter topic of group {group}"),
                 0 => format!("{topic} is the dead-letter topic of group {group}, and may be the only copy of its jobs"),
                 count => format!(

@@ -73,7 +73,7 @@ impl SourceSettings {
         settings
     }
 
-    /// Creates the target unless it exists. `overrides` take precedence over the source's settings.
+    /// `overrides` take precedence over the source's settings.
     pub(crate) async fn create_target(
         &self,
         cluster: &mut ClusterClient,
@@ -82,10 +82,6 @@ impl SourceSettings {
         is_same_cluster: bool,
         overrides: &[(String, String)],
     ) -> Result<(), ClientError> {
-        match cluster.topics(&[to.to_owned()]).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {}
-            found => return found.map(drop),
-        }
         let mut settings = self.for_target(is_same_cluster);
         settings.extend(overrides.iter().map(|(key, value)| (&**key, value.clone())));
         // Another cluster has its own default replication factor, which may well be higher.

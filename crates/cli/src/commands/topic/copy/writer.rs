@@ -44,11 +44,9 @@ pub(super) struct TopicWriter {
 }
 
 impl TopicWriter {
-    /// `source_partitions` is the partition count of the source.
     pub async fn open(
         mut cluster: ClusterClient,
         [source, target]: [&String; 2],
-        source_partitions: usize,
         codec: Codec,
     ) -> Result<TopicWriter, ClientError> {
         let (mut for_limits, mut for_id) = (cluster.lane(), cluster.lane());
@@ -59,14 +57,14 @@ impl TopicWriter {
         let ((partitions, identity), limits, producer) =
             try_join3(found, TopicLimits::of(&mut for_limits, target), for_id.new_producer()).await?;
         let options = WriterOptions { codec, batch_bytes: limits.batch_budget(), ..WriterOptions::default() };
-        let mut batches = BatchWriter::new(options);
+        let mut batches = BatchWriter::new(options).with_ids(identity.ids());
         for (place, leader) in &partitions {
             batches.add_partition(place.clone(), *leader, producer);
         }
         Ok(TopicWriter {
             cluster,
             source: source.clone(),
-            keeps_partitions: partitions.len() == source_partitions,
+            keeps_partitions: false,
             partitions,
             batches,
             failure: None,
@@ -175,11 +173,12 @@ impl RecordSink for TopicWriter {
 
     async fn flush(&mut self) -> Result<(), CommandError> {
         self.batches.seal_all()?;
+        let was_busy = !self.batches.is_idle();
         while !self.batches.is_idle() {
             self.advance(pending::<()>()).await?;
         }
-        // A recreated topic can also be the cause of a failure.
-        self.identity.verify(&mut self.cluster).await?;
+        let is_checked = was_busy && !self.batches.has_sent_names();
+        self.identity.verify_writes(&mut self.cluster, is_checked, self.failure.as_ref()).await?;
         self.failure.clone().map_or(Ok(()), |error| Err(error.into()))
     }
 

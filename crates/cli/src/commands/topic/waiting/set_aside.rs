@@ -12,12 +12,16 @@ use client::{BatchWriter, ClientError, ClusterClient, NamedPartition, WriterOpti
 use common::seam::Clock;
 use common::types::ErrorCode;
 use schedule::SetAsideRecord;
+use std::slice::from_ref;
 use storage::batch::{BatchBuilder, HEADER_LEN};
 use storage::compress::Codec;
 use transport::wire::tagged;
 
 /// Bytes of a key or value that a terminal shows. Many records are set aside because they are too large.
 const SHOWN_BYTES: usize = 1000;
+/// The limits of a batch with several records.
+const BATCH_RECORDS: usize = 100;
+const BATCH_BYTES: usize = 512 << 10;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct SetAsideArgs {
@@ -89,33 +93,18 @@ impl SetAsideArgs {
             let index = place.1;
             let mut writer = Writer { place, leader, batches: None };
             while let Some(records) = pending.next(cluster).await? {
-                for (at, record) in records {
-                    let is_chosen =
-                        |aside: &SetAsideRecord| self.offset.is_none_or(|wanted| wanted == aside.at.offset);
-                    let Some(aside) = SetAsideRecord::of(at.due, &record).filter(is_chosen) else { continue };
-                    found += 1;
-                    if !self.resend && !self.discard {
-                        let SetAsideRecord { at, reason, record } = aside;
-                        let [key, value] =
-                            [record.key, record.value].map(|part| abridged(part.as_deref(), limit).into());
-                        table.push([
-                            at.due.into(),
-                            index.into(),
-                            at.offset.into(),
-                            reason.into(),
-                            key,
-                            value,
-                        ]);
-                    } else if let Err(error) = self.settle(cluster, &mut writer, &aside).await {
-                        if !matches!(
-                            error.code(),
-                            Some(ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge)
-                        ) {
-                            return Err(error.into());
-                        }
-                        rejected += 1;
-                        screen.warn(self.rejection(&aside, &error))?;
-                    }
+                let all = records.into_iter().filter_map(|(at, record)| SetAsideRecord::of(at.due, &record));
+                let chosen =
+                    Vec::from_iter(all.filter(|it| self.offset.is_none_or(|wanted| wanted == it.at.offset)));
+                found += chosen.len();
+                if self.resend || self.discard {
+                    rejected += self.settle_all(cluster, screen, &mut writer, &chosen).await?;
+                    continue;
+                }
+                for SetAsideRecord { at, reason, record } in chosen {
+                    let [key, value] =
+                        [record.key, record.value].map(|part| abridged(part.as_deref(), limit).into());
+                    table.push([at.due.into(), index.into(), at.offset.into(), reason.into(), key, value]);
                 }
             }
         }
@@ -162,8 +151,43 @@ impl SetAsideArgs {
         if error.code() != Some(ErrorCode::MessageTooLarge) {
             return message;
         }
-        let size = HEADER_LEN + self.batch(aside, aside.record.codec).len();
+        let size = HEADER_LEN + self.batch(from_ref(aside), aside.record.codec).len();
         format!("{message}; raise max.message.bytes on {} and its target to at least {size}", self.topic)
+    }
+
+    /// Returns the number of rejected records. A batch is rejected whole, so its records are then tried one by one.
+    async fn settle_all(
+        &self,
+        cluster: &mut ClusterClient,
+        screen: &mut Screen,
+        writer: &mut Writer,
+        chosen: &[SetAsideRecord],
+    ) -> Result<usize, CommandError> {
+        let is_rejection = |error: &ClientError| {
+            matches!(error.code(), Some(ErrorCode::InvalidRecord | ErrorCode::MessageTooLarge))
+        };
+        let alike = chosen.chunk_by(|a, b| a.record.codec == b.record.codec);
+        let mut rejected = 0;
+        for some in Vec::from_iter(alike.flat_map(|alike| alike.chunks(BATCH_RECORDS))) {
+            let batch = self.batch(some, some[0].record.codec);
+            if some.len() > 1 && batch.len() <= BATCH_BYTES {
+                match writer.append(cluster, batch).await {
+                    Ok(()) => continue,
+                    Err(error) if is_rejection(&error) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            for aside in some {
+                match self.settle(cluster, writer, aside).await {
+                    Err(error) if is_rejection(&error) => {
+                        rejected += 1;
+                        screen.warn(self.rejection(aside, &error))?;
+                    }
+                    outcome => outcome?,
+                }
+            }
+        }
+        Ok(rejected)
     }
 
     /// Resends or discards a record.
@@ -173,29 +197,27 @@ impl SetAsideArgs {
         writer: &mut Writer,
         aside: &SetAsideRecord,
     ) -> Result<(), ClientError> {
-        match writer.append(cluster, self.batch(aside, aside.record.codec)).await {
+        match writer.append(cluster, self.batch(from_ref(aside), aside.record.codec)).await {
             // The record may have fitted only with the compression of its producer, which copies do not keep.
             Err(error) if error.code() == Some(ErrorCode::MessageTooLarge) => {
-                writer.append(cluster, self.batch(aside, Codec::Gzip)).await
+                writer.append(cluster, self.batch(from_ref(aside), Codec::Gzip)).await
             }
             outcome => outcome,
         }
     }
 
     /// The cancellation of the stored copy and the new record share a batch, so that both take effect or neither.
-    fn batch(&self, aside: &SetAsideRecord, codec: Codec) -> BatchBuilder {
+    fn batch(&self, records: &[SetAsideRecord], codec: Codec) -> BatchBuilder {
         let now = Clock::wall().unix_ms();
         let mut batch = BatchBuilder::new(codec.into());
-        batch.push(now, Some(&aside.stored_key()), None, &[]);
-        if self.resend {
-            let record = aside.record.clone().due_at(aside.at.due);
-            let content = record.content();
-            batch.push(
-                now,
-                content.key.or(self.key.as_deref().map(str::as_bytes)),
-                content.value,
-                &content.headers,
-            );
+        for aside in records {
+            batch.push(now, Some(&aside.stored_key()), None, &[]);
+            if self.resend {
+                let record = aside.record.clone().due_at(aside.at.due);
+                let content = record.content();
+                let key = content.key.or(self.key.as_deref().map(str::as_bytes));
+                batch.push(now, key, content.value, &content.headers);
+            }
         }
         batch
     }
