@@ -1,7 +1,7 @@
 //! Whether a run met the goals of its workloads.
 
 use super::compare::{Rounds, is_met, reached};
-use super::table::{Table, factor, spread};
+use super::table::{Table, factor, number, spread};
 use crate::record::Record;
 use crate::work::{Bed, Bound, DRAVE, Goal, Work};
 
@@ -12,6 +12,30 @@ pub fn with_figures(record: &Record, beds: &[Bed]) -> Table {
         let rounds = Rounds::of(record, work.id);
         let figure = spread(reached(goal, &rounds));
         table.push([&work.row.to_string(), work.title, &in_words(goal), &figure, &outcome(goal, &rounds)]);
+    }
+    table
+}
+
+/// The goals of the measured workloads, with Drave's own figure where a goal is a ratio to another system.
+pub fn with_targets(record: &Record, beds: &[Bed]) -> Table {
+    let mut table = Table::new(["workload", "figure", "measured", "target", "met"]);
+    for (work, goal) in all(beds) {
+        let rounds = Rounds::of(record, work.id);
+        if rounds.is_empty() {
+            continue;
+        }
+        let figure = match (goal.of, rounds.figure(DRAVE, goal.figure)) {
+            (Some(other), Some(own)) => format!("{} ({}) ÷ {other}", goal.figure, number(own.median)),
+            _ => goal.figure.into(),
+        };
+        let (Bound::AtMost(target) | Bound::AtLeast(target)) = goal.bound;
+        table.push([
+            work.title,
+            &figure,
+            &spread(reached(goal, &rounds)),
+            &factor(target),
+            &outcome(goal, &rounds),
+        ]);
     }
     table
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 pub const RESULTS: &str = "benches/results/benchmark.json";
 const FAILOVER_RESULTS: &str = "benches/results/failover.json";
+const INTERFACE_RESULTS: &str = "benches/results/interfaces.json";
 const REFERENCE: &str = "docs/reference";
 
 /// The README's figures: description, workload, column and unit.
@@ -51,6 +52,10 @@ fn files(root: &Path) -> Result<Files> {
     files.add_page(reference.join("performance.md"), &leads)?;
     let failover_times = format!("{}\n{}", trace.table(), text::shown(&failover));
     files.add_page(reference.join("failover-times.md"), &failover_times)?;
+    let interfaces = Record::read(&root.join(INTERFACE_RESULTS))?;
+    ensure!(!interfaces.quick, "{INTERFACE_RESULTS} is from a quick run: repeat it without --quick");
+    let table = format!("{}\n{}", text::about(&interfaces), goals::with_targets(&interfaces, BEDS));
+    files.add_page(reference.join("command-performance.md"), &table)?;
     files.add_page(root.join("benches/goals.md"), &goals::outcomes(&record, BEDS).to_string())?;
     files.add_plots(&reference, images.into_iter().chain([failover]));
     Ok(files)

@@ -19,7 +19,7 @@ pub fn all(record: &Record, beds: &[Bed], images: &[Image]) -> String {
     text
 }
 
-fn about(record: &Record) -> String {
+pub fn about(record: &Record) -> String {
     let machine = &record.machine;
     let gib = number(machine.memory_mib as f64 / 1024.0);
     let versions = machine.versions.iter().map(|(name, version)| format!("{name} {}", bare(version)));

@@ -65,7 +65,9 @@ const WORKS: &[Work] = &[
         "`produce`, a million records: CPU time ÷ kcat",
         records::produce,
         "plain" <= 0.5,
-        "JSON" <= 0.5,
+        "piped into 100 partitions" <= 0.5,
+        "JSON, against jq and kcat" <= 0.5,
+        "JSON, against plain lines" <= 0.5,
         "zstd" <= 0.8,
         "lz4" <= 0.8,
         "gzip" <= 0.8

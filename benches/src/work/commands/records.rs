@@ -9,6 +9,7 @@ use crate::work::{Scale, repair, with_topic};
 use anyhow::{Result, ensure};
 
 const PARTITIONS: i32 = 12;
+const DRAVE_PRODUCE: &str = "$DRAVE produce target";
 const DRAVE_CONSUME: &str = "$DRAVE consume events --from start --exit";
 
 fn count(scale: &Scale) -> usize {
@@ -34,23 +35,26 @@ fn start(
 pub fn produce(programs: &Programs, kind: &Kind, scale: &Scale) -> Result<Found> {
     let (system, shell) = start(programs, kind, scale, PARTITIONS, "none")?;
     shell.run(&format!("{DRAVE_CONSUME} --output json > export"))?;
-    let lines = |codec| (format!("-s $'\\t' -z {codec} < events"), codec);
-    // kcat reads no JSON, so it gets the same records as lines.
-    let json = ("--input json < export".to_owned(), "none");
+    let kcat = format!("{KCAT_PRODUCE} -t target -K $'\\t'");
+    let lines = |codec| {
+        [format!("{DRAVE_PRODUCE} -s $'\\t' -z {codec} < events"), format!("{kcat} -z {codec} < events")]
+    };
+    let piped = [format!("cat events | {DRAVE_PRODUCE} -s $'\\t'"), format!("cat events | {kcat}")];
+    let import = format!("{DRAVE_PRODUCE} --input json < export");
+    // kcat reads no JSON.
+    let converted = format!(r#"jq -r '.key + "\t" + .value' export | {kcat}"#);
     let cases = [
-        ("plain", lines("none")),
-        ("JSON", json),
-        ("zstd", lines("zstd")),
-        ("lz4", lines("lz4")),
-        ("gzip", lines("gzip")),
+        ("plain", (PARTITIONS, lines("none"))),
+        ("piped into 100 partitions", (100, piped)),
+        ("JSON, against jq and kcat", (PARTITIONS, [import.clone(), converted])),
+        ("JSON, against plain lines", (PARTITIONS, [import, format!("{kcat} < events")])),
+        ("zstd", (PARTITIONS, lines("zstd"))),
+        ("lz4", (PARTITIONS, lines("lz4"))),
+        ("gzip", (PARTITIONS, lines("gzip"))),
     ];
-    with_each(&cases, |(input, codec)| {
-        let lines = [
-            format!("$DRAVE produce target {input}"),
-            format!("{KCAT_PRODUCE} -t target -K $'\\t' -z {codec} < events"),
-        ];
+    with_each(&cases, |(partitions, lines)| {
         ratio(scale, cpu, |side| {
-            with_topic(&system, "target", PARTITIONS, |_| {
+            with_topic(&system, "target", *partitions, |_| {
                 let cost = shell.run(&lines[side])?;
                 check_count(&shell, "target", count(scale)).map(|()| cost)
             })
