@@ -200,6 +200,7 @@ impl ClusterClient {
 
     /// Does the work for many items at a time, each in a [`ClusterClient::lane`]. Returns the results in order, or the
     /// first error. It begins with few items, so that the later ones share the connections that those open.
+    /// The items that run beside a failed one still complete, and their results are dropped.
     pub async fn in_lanes<I, T, E>(
         &mut self,
         items: Vec<I>,
