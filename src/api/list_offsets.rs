@@ -2,6 +2,7 @@
 
 use super::authorizer::Resource;
 use super::context::{Context, TopicLookup};
+use super::local_topic::LocalTopic;
 use super::topics::by_name;
 use super::{Api, ApiReply, Handled};
 use crate::services::lag::partition_ends::LATEST;
@@ -9,15 +10,16 @@ use crate::services::schedules::target_of;
 use bytes::Bytes;
 use common::seam;
 use common::types::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
+use metadata::MetadataImage;
 use metadata::change::Operation;
 use replication::partition::replica::Isolation;
-use std::collections::{HashMap, HashSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use storage::log::TimestampedOffset;
 use tokio::time::Instant;
 use transport::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use transport::messages::list_offsets_response::*;
-use transport::messages::{ListOffsetsRequest, ListOffsetsResponse, TopicName};
+use transport::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use transport::wire::tagged;
 
 /// Special timestamps, with the first version that has them.
@@ -68,44 +70,50 @@ fn topic_responses(
     known: &[ListOffsetsTopicResponse],
 ) -> Vec<ListOffsetsTopicResponse> {
     let isolation = Isolation::from_wire(request.isolation_level);
-    let duplicates = duplicates(&request.topics);
+    let (image, duplicates) = (cx.image(), duplicates(&request.topics));
     let topics = request.topics.iter().enumerate();
-    topics.map(|(nth, topic)| topic_response(cx, topic, isolation, &duplicates, known.get(nth))).collect()
+    topics
+        .map(|(nth, topic)| topic_response(cx, &image, topic, isolation, &duplicates, known.get(nth)))
+        .collect()
 }
 
 /// Partitions that a request names more than once. As in Kafka, they are refused.
-fn duplicates(topics: &[ListOffsetsTopic]) -> HashMap<TopicName, HashSet<i32>> {
-    let mut seen: HashMap<TopicName, HashSet<i32>> = HashMap::new();
-    let mut duplicates = seen.clone();
-    for topic in topics {
-        let seen = seen.entry(topic.name.clone()).or_default();
-        let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
-        let again = indexes.filter(|index| !seen.insert(*index));
-        duplicates.entry(topic.name.clone()).or_default().extend(again);
+fn duplicates(topics: &[ListOffsetsTopic]) -> BTreeSet<(i32, &str)> {
+    // Sorting a list that clients send nearly in order costs less than hashing it.
+    let mut by_name = Vec::from_iter(topics);
+    by_name.sort_unstable_by_key(|topic| topic.name.as_str());
+    let (mut duplicates, mut indexes) = (BTreeSet::new(), vec![]);
+    for same in by_name.chunk_by(|a, b| a.name == b.name) {
+        indexes.clear();
+        indexes.extend(same.iter().flat_map(|topic| &topic.partitions).map(|it| it.partition_index));
+        indexes.sort_unstable();
+        let again = indexes.array_windows().filter(|[a, b]| a == b);
+        duplicates.extend(again.map(|[index, _]| (*index, same[0].name.as_str())));
     }
     duplicates
 }
 
 fn topic_response(
     cx: &Context,
+    image: &MetadataImage,
     topic: &ListOffsetsTopic,
     isolation: Isolation,
-    duplicates: &HashMap<TopicName, HashSet<i32>>,
+    duplicates: &BTreeSet<(i32, &str)>,
     known: Option<&ListOffsetsTopicResponse>,
 ) -> ListOffsetsTopicResponse {
-    let image = cx.image();
-    let found = cx.topic(&image, &by_name(&topic.name), Operation::Describe);
-    let duplicates = duplicates.get(&topic.name);
+    let found = cx.topic(image, &by_name(&topic.name), Operation::Describe);
+    let local = found.map(|found| LocalTopic::new(cx, found));
     let partitions = topic.partitions.iter().enumerate().map(|(nth, requested)| {
         if let Some(known) = known.map(|known| &known.partitions[nth]).filter(|known| !awaits_download(known))
         {
             return known.clone();
         }
-        let is_duplicate = duplicates.is_some_and(|indexes| indexes.contains(&requested.partition_index));
-        let outcome = if is_duplicate {
-            Err(ErrorCode::InvalidRequest)
-        } else {
-            offset(cx, &found, requested, isolation)
+        let outcome = match &local {
+            _ if duplicates.contains(&(requested.partition_index, topic.name.as_str())) => {
+                Err(ErrorCode::InvalidRequest)
+            }
+            Ok(local) => offset(cx, local, requested, isolation),
+            Err(code) => Err(*code),
         };
         partition_response(cx, &found, requested, outcome)
     });
@@ -157,11 +165,11 @@ fn partition_response(
 
 fn offset(
     cx: &Context,
-    topic: &TopicLookup<'_>,
+    topic: &LocalTopic,
     requested: &ListOffsetsPartition,
     isolation: Isolation,
 ) -> Result<Option<TimestampedOffset>, ErrorCode> {
-    let replica = cx.replica((*topic)?, requested.partition_index)?;
+    let replica = topic.replica(cx, requested.partition_index)?;
     replica.check_leader(LeaderEpoch(requested.current_leader_epoch))?;
     let has = |(_, since): (i64, i16)| cx.version() >= since;
     match requested.timestamp {
@@ -212,5 +220,24 @@ fn error_in(version: i16, code: ErrorCode) -> ErrorCode {
         ErrorCode::OffsetNotAvailable if version < NOT_AVAILABLE_SINCE => ErrorCode::LeaderNotAvailable,
         ErrorCode::OffsetMovedToTieredStorage => ErrorCode::RequestTimedOut,
         code => code,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use transport::messages::TopicName;
+    use transport::wire::text;
+
+    #[test]
+    fn a_partition_is_a_duplicate_within_one_entry_of_its_topic_or_across_two() {
+        let topics =
+            [("b", vec![2, 0, 2]), ("a", vec![0, 1]), ("b", vec![1]), ("c", vec![1]), ("a", vec![1])];
+        let topics = topics.map(|(name, indexes)| {
+            let partitions =
+                indexes.into_iter().map(|it| ListOffsetsPartition::default().with_partition_index(it));
+            ListOffsetsTopic::default().with_name(TopicName(text(name))).with_partitions(partitions.collect())
+        });
+        assert_eq!(duplicates(&topics), BTreeSet::from([(1, "a"), (2, "b")]));
     }
 }
