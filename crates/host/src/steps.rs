@@ -33,7 +33,7 @@ pub const INSTANT_CALL: PrivateCall<InstantStep, Encoded> = PrivateCall::new(tag
 pub const TIMEOUT: Duration = Duration::from_secs(10);
 /// Covers an election, and the time in which a coordinator loads its state.
 pub const FAILOVER_TIME: Duration = Duration::from_secs(15);
-/// Between two looks at the progress of a job, and before the first retry of a step.
+/// Between two looks at the progress of a job.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// A broker usually learns of a change in the metadata within this time.
 pub const FIRST_RETRY: Duration = Duration::from_millis(10);
@@ -412,5 +412,12 @@ mod tests {
             let outcome = retry_during_failover(|| ready(StepResult::<()>::Err(code.into()))).await;
             assert_eq!((outcome, start.elapsed()), (Err(code.into()), waited));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_step_that_fails_once_is_delayed_by_milliseconds() {
+        let (start, failure) = (Instant::now(), std::cell::Cell::new(Some(ErrorCode::NotCoordinator)));
+        assert_eq!(retry_during_failover(|| ready(failure.take().map_or(Ok(()), Err))).await, Ok(()));
+        assert!(start.elapsed() <= 2 * FIRST_RETRY, "{:?}", start.elapsed());
     }
 }

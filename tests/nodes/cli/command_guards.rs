@@ -95,6 +95,35 @@ fn a_loss_needs_a_confirmation_at_a_terminal() {
 }
 
 #[test]
+fn a_default_of_the_nodes_names_each_topic_with_its_own_loss() {
+    let (_broker, user) = start();
+    user.drave("topic create one three empty").ok();
+    user.drave("topic create kept --config retention.ms=-1").ok();
+    for (topic, lines) in [("one", "a\n"), ("three", "a\nb\nc\n"), ("kept", "a\n")] {
+        user.run("drave", &["produce", topic], lines).ok();
+    }
+    let said = user.terminal("drave config set node default log.retention.ms=1").finish("n\n").failed();
+    assert!(said.contains("topic one will lose up to 1 record:"), "{said}");
+    assert!(said.contains("topic three will lose up to 3 records:"), "{said}");
+    assert_eq!(said.matches("will lose").count(), 2, "{said}");
+}
+
+#[test]
+fn a_reset_that_fails_for_one_group_lists_those_that_it_has_changed() {
+    let (_broker, user) = start();
+    user.drave("topic create orders").ok();
+    user.run("drave", &["produce", "orders"], "a\nb\n").ok();
+    for (group, kind) in [("a", "consumer"), ("b", "share"), ("c", "consumer")] {
+        user.drave(&format!("group seek {group} --topic orders --to start --create {kind} --yes")).ok();
+    }
+    let words = "--reset-offsets --group a --group b --group c --topic orders --to-latest --execute --export";
+    let args = [&["--bootstrap-server", &user.address], &Vec::from_iter(words.split(' '))[..]].concat();
+    let output = user.run("kafka-consumer-groups", &args, "");
+    assert!(!output.status.success(), "{output}");
+    assert!(output.out.contains("a,orders,0,2") && output.out.contains("c,orders,0,2"), "{output}");
+}
+
+#[test]
 fn plans_name_the_dependents_of_a_queue_and_a_redrive_the_forgotten_dead_letters() {
     let (broker, user) = start();
     let topic = Wire::connect(&broker.address()).create_topic("jobs", 1);

@@ -1,7 +1,7 @@
 //! `drave import`: the records of stopped nodes.
 
 use crate::fixtures::transaction_requests::Producer;
-use crate::fixtures::user::drave;
+use crate::fixtures::user::{User, drave};
 use crate::support::broker::{Broker, this_build};
 use crate::support::kafka::LocalKafka;
 use crate::support::process::{Output, Running, run, wait_until};
@@ -165,6 +165,23 @@ fn partitions_that_kafka_has_marked_as_stray_are_imported() {
     }
     import(&data, &new.address()).ok();
     assert_eq!(contents(&new.address(), "orders"), expected);
+}
+
+#[test]
+fn a_limit_that_is_lowered_while_the_prompt_waits_is_respected() {
+    let (mut old, new) = (Broker::start(&[]), Broker::start(&[]));
+    drave(&old.address(), "topic create orders").ok();
+    for _ in 0..3 {
+        produce(&old.address(), "orders", &[], &"x".repeat(600));
+    }
+    old.terminate();
+    let user = User::of(&new.address());
+    user.drave("topic create orders --config retention.ms=-1").ok();
+    let mut terminal = user.terminal(&format!("drave import {}", old.data().display()));
+    terminal.await_text("[y/N]");
+    user.drave("topic set orders max.message.bytes=1000").ok();
+    terminal.finish("y\n").ok();
+    assert_eq!(log_ends(&new.address()), 3);
 }
 
 #[test]

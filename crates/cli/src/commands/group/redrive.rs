@@ -14,7 +14,9 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, tell};
 use crate::terminal::screen::Screen;
-use client::{ClusterClient, ConfigOwner, GivenUpList, NamedPartition, RedriveOutcome, offset_runs};
+use client::{
+    ClusterClient, ConfigOwner, GivenUpList, ItemOutcomes, NamedPartition, RedriveOutcome, offset_runs,
+};
 use common::problems::shell_word;
 use common::types::{ErrorCode, Uuid, counted};
 use config::{GroupSetting, MAX_RECEIVES, QUEUE_GROUPS};
@@ -239,17 +241,19 @@ pub async fn discard(
     if let Some((topic, index)) = places.iter().find(|place| !partitions.contains_key(place)) {
         return Err(CommandError::NotFound(format!("partition {topic}-{index} does not exist")));
     }
-    for (place, discarded) in
+    let mut outcomes = ItemOutcomes::default();
+    for ((topic, index), discarded) in
         cluster.discard(group, &partitions, single.as_ref().map(|record| record.offset)).await
     {
-        let discarded = discarded?;
-        if single.is_some() && discarded == 0 {
+        if single.is_some() && matches!(discarded, Ok(0)) {
             return Err(CommandError::NotFound(format!(
                 "{records} is not a dead-lettered record that group {group} can redrive"
             )));
         }
-        table.push([place.0.into(), place.1.into(), discarded.into()]);
+        let row = discarded.map(|count| table.push([topic.as_str().into(), index.into(), count.into()]));
+        outcomes.add(format!("partition {topic}-{index}"), row);
     }
+    outcomes.finish("discarded")?;
     Ok(screen.show(table)?)
 }
 

@@ -72,7 +72,7 @@ impl ImportArgs {
         let names = Vec::from_iter(known.keys().cloned());
         let examined = try_join(import.compare(&known), settings::describe(&mut for_settings, &names));
         let (examined, producer) = join(examined, for_id.new_producer()).await;
-        let (compared, described) = examined?;
+        let (compared, mut described) = examined?;
         let mut table = Table::new(&["topic", "partition", "bytes", "plan"]);
         for ((topic, index), outcome) in &compared {
             let bytes = partitions[&(topic.clone(), *index)].bytes;
@@ -88,6 +88,11 @@ impl ImportArgs {
         import.check_settings(&described, &mut missing)?;
         if !missing.is_empty() {
             confirm("Copy the records of these partitions?", self.yes)?;
+            if !self.yes {
+                // The settings may have changed while the prompt waited.
+                described = settings::describe(&mut import.cluster, &names).await?;
+                import.check_settings(&described, &mut missing)?;
+            }
             let producer = producer?;
             let created = import.create_topics(&known, &mut missing).await?;
             let progress =

@@ -24,6 +24,7 @@ use crate::terminal::output::{stdout, tell};
 use clap::{ArgGroup, Parser};
 use client::{ClientError, ClusterClient};
 use common::types::whole_match;
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::io::Write;
 
@@ -162,9 +163,20 @@ impl GroupsOptions {
             }
             Ok::<_, CommandError>(planned.map(|offsets| (group, offsets)))
         };
-        let resets = Vec::from_iter(cluster.in_lanes(groups.to_vec(), reset).await?.into_iter().flatten());
-        print_resets(&resets, self.mode.export, NAME_WIDTH)?;
-        succeed_if(resets.len() == groups.len())
+        // The table lists every group that was changed, even if another one fails.
+        let attempt = async |lane: &mut ClusterClient, group| Ok::<_, Infallible>(reset(lane, group).await);
+        let Ok(outcomes) = cluster.in_lanes(groups.to_vec(), attempt).await;
+        let (mut resets, mut failure) = (vec![], None);
+        for outcome in outcomes {
+            match outcome {
+                Ok(reset) => resets.extend(reset),
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        if failure.is_none() || !resets.is_empty() {
+            print_resets(&resets, self.mode.export, NAME_WIDTH)?;
+        }
+        failure.map_or_else(|| succeed_if(resets.len() == groups.len()), Err)
     }
 }
 

@@ -2,14 +2,12 @@
 
 use client::{ClientError, ClusterClient, NamedPartition, OffsetAt};
 use common::types::ErrorCode;
-use futures_util::future::try_join_all;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const FETCH_WAIT: Duration = Duration::from_millis(500);
-const PARALLEL_PARTITIONS: usize = 64;
 /// A quota causes empty responses for a while.
 const MAX_STALL: Duration = Duration::from_secs(60);
 
@@ -24,23 +22,19 @@ pub async fn shift(
 ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
     let starts = cluster.offsets(partitions, OffsetAt::Start).await?;
     let end = if committed { OffsetAt::StableEnd } else { OffsetAt::End };
-    let mut offsets = cluster.offsets(partitions, end).await?;
-    for some in partitions.chunks(PARALLEL_PARTITIONS) {
-        let mut counts = vec![];
-        for (place, leader) in some {
-            let Some(end) = offsets.get(place).copied() else { continue };
-            let start = starts.get(place).copied().unwrap_or(0).min(end);
-            let from = from.get(place).copied().unwrap_or(end);
-            let counter = Counter { cluster: cluster.lane(), place, leader: *leader, committed };
-            counts.push(counter.shift(start..end, from, records));
-        }
-        offsets.extend(try_join_all(counts).await?);
-    }
-    Ok(offsets)
+    let ends = cluster.offsets(partitions, end).await?;
+    let count = async |lane: &mut ClusterClient, (place, leader): (NamedPartition, i32)| {
+        let end = ends[&place];
+        let start = starts.get(&place).copied().unwrap_or(0).min(end);
+        let from = from.get(&place).copied().unwrap_or(end);
+        Counter { cluster: lane, place: &place, leader, committed }.shift(start..end, from, records).await
+    };
+    let known = partitions.iter().filter(|(place, _)| ends.contains_key(place));
+    Ok(BTreeMap::from_iter(cluster.in_lanes(known.cloned().collect(), count).await?))
 }
 
 struct Counter<'a> {
-    cluster: ClusterClient,
+    cluster: &'a mut ClusterClient,
     place: &'a NamedPartition,
     leader: i32,
     committed: bool,
