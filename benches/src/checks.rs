@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use common::metrics::{RequestTimer, TopicCount, TopicTraffic};
-use common::types::Wall;
+use common::types::{UserGroups, Wall};
 use config::Secret;
 use config::security::{ListenerSecurity, Mechanism, MechanismSettings, NodeLogin};
 use metadata::change::{
@@ -15,39 +15,59 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use transport::sasl::{ClientExchange, Login, LoginStep, SaslServer, ScramAccount, ScramHash};
 
-const TOPICS: usize = 1_000;
+const ACLS: usize = 10_000;
+const TEAMS: usize = 500;
+const GROUPS_OF_USER: usize = 50;
 const CHECKS: u32 = 1_000_000;
 const LOGINS: u32 = 2_000;
 const ITERATIONS: i32 = 4_096;
 
 pub fn run() -> Result<()> {
-    println!("ACL check, {TOPICS} topics with ACLs: {:.0} ns", acl_check()?.as_nanos());
+    for (rule, has_wildcard) in [("without", false), ("with", true)] {
+        let [plain, member] = acl_checks(has_wildcard)?.map(|time| time.as_nanos());
+        println!(
+            "ACL check, {ACLS} ACLs, {rule} a rule for each team on *: {plain} ns, with {GROUPS_OF_USER} groups {member} ns"
+        );
+    }
     println!("counting a produce request: {:.0} ns", counting().as_nanos());
     println!("SCRAM-SHA-512 login, without TLS: {:.1} µs", login()?.as_nanos() as f64 / 1e3);
     Ok(())
 }
 
-fn allow(name: String, kind: AclPatternType) -> Change {
-    let rule = AclRule {
-        principal: "User:alice".into(),
-        host: "*".into(),
-        operation: Operation::Read,
-        permission: AclPermission::Allow,
-    };
+fn allow(principal: String, name: String, kind: AclPatternType) -> Change {
+    let rule =
+        AclRule { principal, host: "*".into(), operation: Operation::Read, permission: AclPermission::Allow };
     Change::AclAdded(AclBinding {
         pattern: AclPattern { resource: AclResourceType::Topic, kind, name },
         rule,
     })
 }
 
-/// The time of one check. Half of the topics have an ACL of their own, the others share a prefix with ten more.
-fn acl_check() -> Result<Duration> {
+/// The time of one check for a user with ACLs of its own, and for one whose groups have them. Each team has a user and
+/// a group, which both have ACLs on a prefix and on single topics.
+fn acl_checks(has_wildcard: bool) -> Result<[Duration; 2]> {
+    let mut acls = vec![];
+    for (team, kind) in (0..TEAMS).flat_map(|team| [(team, "User"), (team, "Group")]) {
+        let principal = format!("{kind}:team-{team}");
+        let mut names = Vec::from_iter((1..ACLS / TEAMS / 2).map(|at| format!("orders-{team}-{at}")));
+        if has_wildcard {
+            names[0] = "*".into();
+        }
+        acls.extend(names.into_iter().map(|name| allow(principal.clone(), name, AclPatternType::Literal)));
+        acls.push(allow(principal, format!("team-{team}-"), AclPatternType::Prefixed));
+    }
     let mut image = MetadataImage::default();
-    let literal = (0..TOPICS / 2).map(|at| allow(format!("orders-{at}"), AclPatternType::Literal));
-    let prefixed = (0..TOPICS / 20).map(|at| allow(format!("team-{at}-"), AclPatternType::Prefixed));
-    image.apply_all(&literal.chain(prefixed).collect::<Vec<_>>()).context("ACLs can be added")?;
-    let names = ["orders-77", "team-7-payments"];
-    let requester = AclRequester { principal: "User:alice", host: "127.0.0.1", operation: Operation::Read };
+    image.apply_all(&acls).context("ACLs can be added")?;
+    // A provider also lists groups that have nothing to do with the cluster.
+    let groups = (1..GROUPS_OF_USER).map(|at| format!("mailing-list-{at}")).chain(["team-7".to_owned()]);
+    let plain = AclRequester::alone("User:team-7", "127.0.0.1", Operation::Read);
+    let member =
+        AclRequester { principal: "User:alice", groups: &UserGroups::from(Vec::from_iter(groups)), ..plain };
+    Ok([acl_check(&image, plain)?, acl_check(&image, member)?])
+}
+
+fn acl_check(image: &MetadataImage, requester: AclRequester<'_>) -> Result<Duration> {
+    let names = ["orders-7-7", "team-7-payments"];
     let begun = Instant::now();
     for at in 0..CHECKS as usize {
         let verdict = image.acls.check(AclResourceType::Topic, black_box(names[at % 2]), requester);

@@ -7,14 +7,15 @@ use super::audit::audited_client;
 use super::context::{Context, ControllerContext, ServingNode};
 use super::routes::route;
 use common::audit::AuditedClient;
-use common::types::{BrokerId, ErrorCode};
+use common::types::{BrokerId, ErrorCode, UserGroups};
 use config::BrokerConfig;
 use host::acls;
+use host::lasting_work::{self, LastingWorkError};
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::CLUSTER_NAME;
 use metadata::image::{AclRequester, AclVerdict};
-use metadata::principals::ConfigRequester;
+use metadata::principals::{ConfigRequester, PresentUser};
 use peer::PeerPrincipal;
 use std::fmt;
 use std::sync::Arc;
@@ -118,23 +119,25 @@ impl ControllerContext {
     ) -> Option<AclVerdict> {
         // The lookup of the principal takes a lock.
         self.config.security.authorizer.as_ref()?;
-        let principal = client.principal();
-        let requester = AclRequester { principal: &principal, host: client.host(), operation };
+        let (principal, groups) = client.user();
+        let requester =
+            AclRequester { principal: &principal, groups: &groups, host: client.host(), operation };
         acls::refusal(&self.config, image, requester, resource.kind(), resource.name())
     }
 
     /// Whether a client may act as a node of this cluster: as a follower, a controller or a member of the quorum.
     pub fn is_node(&self, client: &ClientInfo) -> bool {
-        // The lookup of the principal takes a lock.
         self.config.security.authorizer.is_none()
-            || node_refusal(&self.config, &self.metadata.peek(), &client.principal(), client.host()).is_none()
+            || self
+                .refusal(&self.metadata.peek(), client, Operation::ClusterAction, Resource::Cluster)
+                .is_none()
     }
 
     /// Makes the quorum ask for the permission of its peers.
     pub(crate) fn authorize_peers(&self) {
         let (config, metadata) = (self.config.clone(), self.metadata.watch());
-        let permits = move |principal: &str, host: &str| {
-            node_refusal(&config, &metadata.borrow(), principal, host).is_none()
+        let permits = move |principal: &str, groups: &UserGroups, host: &str| {
+            node_refusal(&config, &metadata.borrow(), (principal, groups), host).is_none()
         };
         self.quorum.node_access().enforce(Box::new(permits), self.metadata.status());
     }
@@ -145,7 +148,9 @@ impl ControllerContext {
         while refusals.changed().await.is_ok() {
             let refusal = refusals.borrow().clone().filter(|_| self.metadata.status().borrow().is_leader());
             let Some(PeerPrincipal { principal, host }) = refusal.map(|it| it.sender) else { continue };
-            if let Some(verdict) = node_refusal(&self.config, &self.metadata.peek(), &principal, &host) {
+            if let Some(verdict) =
+                node_refusal(&self.config, &self.metadata.peek(), (&principal, UserGroups::none()), &host)
+            {
                 log_node_denial(
                     acls::absent_client(&ConfigRequester { principal, host }),
                     "heartbeat",
@@ -166,10 +171,10 @@ impl ControllerContext {
         if self.is_node(client) || !self.quorum.node_access().note_refused(client, node) {
             return None;
         }
+        let (principal, groups) = client.user();
         let (config, metadata, client) = (self.config.clone(), self.metadata.clone(), client.audited(None));
         Some(move || {
-            let principal = client.principal.as_deref().unwrap_or_default();
-            let refusal = node_refusal(&config, &metadata.peek(), principal, &client.address);
+            let refusal = node_refusal(&config, &metadata.peek(), (&principal, &groups), &client.address);
             if let Some(verdict) = refusal {
                 log_node_denial(client.into(), &name_or_key(api_key), verdict);
             }
@@ -182,10 +187,10 @@ impl ControllerContext {
 fn node_refusal(
     config: &BrokerConfig,
     image: &MetadataImage,
-    principal: &str,
+    (principal, groups): (&str, &UserGroups),
     host: &str,
 ) -> Option<AclVerdict> {
-    let requester = AclRequester { principal, host, operation: Operation::ClusterAction };
+    let requester = AclRequester { principal, groups, host, operation: Operation::ClusterAction };
     acls::refusal(config, image, requester, AclResourceType::Cluster, CLUSTER_NAME)
 }
 
@@ -198,6 +203,12 @@ fn log_node_denial(client: Arc<AuditedClient>, request: &str, verdict: AclVerdic
         request,
         verdict,
     );
+}
+
+/// The client, for checks on other threads and nodes. For a delegation token that is its owner.
+pub(crate) fn present_user(client: &ClientInfo) -> PresentUser {
+    let (principal, groups) = client.user();
+    PresentUser { principal: principal.to_string(), host: client.host().to_owned(), groups }
 }
 
 impl<N: ServingNode> Context<N> {
@@ -227,6 +238,46 @@ impl<N: ServingNode> Context<N> {
         Ok(Authorized(()))
     }
 
+    /// For work that outlives the client's token: fails if only a group has the permission. A refusal is logged.
+    pub(crate) fn authorize_alone(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), LastingWorkError> {
+        let (node, needed) = (self.node.controller(), (operation, resource.kind(), resource.name()));
+        let outcome = lasting_work::check_alone(
+            &node.config,
+            &node.metadata.image(),
+            &present_user(&self.peer),
+            needed,
+        );
+        outcome.inspect_err(|why| self.log_lasting_work(operation, resource, why))
+    }
+
+    /// For work on `resource` that outlives the client's token: fails if it would escape the Deny of a group on a
+    /// permission that it `needs`. A refusal is logged.
+    pub(crate) fn check_group_denials(
+        &self,
+        (operation, resource): (Operation, Resource<'_>),
+        needs: impl Fn(AclResourceType, Operation) -> bool,
+    ) -> Result<(), LastingWorkError> {
+        let (node, user) = (self.node.controller(), present_user(&self.peer));
+        let outcome = lasting_work::check_denials(&node.config, &node.metadata.image(), &user, needs);
+        outcome.inspect_err(|why| self.log_lasting_work(operation, resource, why))
+    }
+
+    fn log_lasting_work(&self, operation: Operation, resource: Resource<'_>, why: &LastingWorkError) {
+        let denial = acls::Denial {
+            client: audited_client(self),
+            request: route(self.header.api_key).map_or("", |route| route.name),
+            operation: &format!("{operation:?}"),
+            resource: resource.to_string(),
+            action: format_args!("{operation:?} on {:?}:LITERAL:{}", resource.kind(), resource.name()),
+            why: &why.to_string(),
+        };
+        denial.log();
+    }
+
     /// Splits names of groups into those on which the client may perform the operation, and others.
     pub(crate) fn authorize_groups(
         &self,
@@ -242,15 +293,11 @@ impl<N: ServingNode> Context<N> {
     /// Whether the client may perform the operation on at least one topic.
     pub(crate) fn may_on_any_topic(&self, operation: Operation) -> bool {
         let node = self.node.controller();
-        let image = node.metadata.image();
-        let client = &self.peer;
-        // No topic has this name: it stands for topics without ACLs.
-        if self.may(&image, operation, Resource::Topic("")) {
-            return true;
-        }
-        let principal = client.principal();
-        let requester = AclRequester { principal: &principal, host: client.host(), operation };
-        image.acls.allows_any(AclResourceType::Topic, requester)
+        acls::permits_any_topic(
+            &node.config,
+            &node.metadata.image(),
+            present_user(&self.peer).asking(operation),
+        )
     }
 
     /// The operations that the client may perform, as responses carry them: bit `n` is the operation with number `n`

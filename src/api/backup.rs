@@ -1,8 +1,7 @@
 //! The private calls of backups and restores.
 
 use super::audit::private_change;
-use super::authorizer::Resource;
-use super::configs::requester;
+use super::authorizer::{Resource, present_user};
 use super::context::Context;
 use super::private_calls::CallResult;
 use backup::{LoadPosition, LoadStep};
@@ -28,7 +27,7 @@ pub(super) async fn serve(cx: &Context, request: BackupRequest) -> CallResult<En
         BackupRequest::Start(operation) => {
             let change = audited(&operation)
                 .map(|(resource, details)| private_change(cx, "Backup", resource, details));
-            jobs.start(operation, requester(cx), change)?
+            jobs.start(operation, present_user(&cx.peer), change)?
         }
         BackupRequest::Overview => return Ok(Encoded(to_json(visible_overview(cx)))),
         BackupRequest::FindBroker => {

@@ -13,11 +13,11 @@ use super::context::{Context, ServingNode};
 use common::types::ErrorCode;
 use config::{ConfigEntry, Overrides, SCHEDULE_TARGET};
 use host::configs::effective;
+use host::lasting_work::LastingWorkError;
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
 use kafka_protocol::protocol::StrBytes;
 use metadata::change::Operation;
 use metadata::image::{ConfigResource, ResourceKind};
-use metadata::principals::ConfigRequester;
 
 /// Resource types of the protocol.
 const TOPIC: i8 = 2;
@@ -74,11 +74,6 @@ fn type_code(kind: ResourceKind) -> i8 {
     }
 }
 
-/// The client, for the controller. For a delegation token that is its owner, and for the console its user.
-pub(super) fn requester<N>(cx: &Context<N>) -> ConfigRequester {
-    ConfigRequester { principal: cx.peer.principal().to_string(), host: cx.peer.host().to_owned() }
-}
-
 /// Checks that a client that sets the target of a topic may read the topic and write to the target. Otherwise no
 /// record would be delivered.
 pub(super) fn authorize_target<'a, N: ServingNode>(
@@ -86,19 +81,27 @@ pub(super) fn authorize_target<'a, N: ServingNode>(
     topic: &str,
     values: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Result<(), Refused> {
-    // A request can name a key twice.
-    let targets = values.filter_map(|(key, value)| value.filter(|_| key == SCHEDULE_TARGET).map(str::trim));
-    for target in targets.filter(|target| !target.is_empty()) {
-        for (operation, name) in [(Operation::Read, topic), (Operation::Write, target)] {
-            cx.authorize(operation, Resource::Topic(name)).map_err(|code| {
-                (
-                    code,
-                    format!("{SCHEDULE_TARGET} requires the {operation:?} permission on topic {name:.249}"),
-                )
-            })?;
-        }
+    for (operation, name) in delivery_permissions(topic, values) {
+        let why = || format!("{SCHEDULE_TARGET} requires the {operation:?} permission on topic {name:.249}");
+        cx.authorize(operation, Resource::Topic(name)).map_err(|code| (code, why()))?;
+        cx.authorize_alone(operation, Resource::Topic(name)).map_err(refused_work)?;
     }
     Ok(())
+}
+
+/// The permissions on topics that the deliveries from a topic with these values need.
+pub(super) fn delivery_permissions<'a: 'b, 'b>(
+    topic: &'b str,
+    values: impl Iterator<Item = (&'a str, Option<&'a str>)>,
+) -> Vec<(Operation, &'b str)> {
+    // A request can name a key twice.
+    let targets = values.filter_map(|(key, value)| value.filter(|_| key == SCHEDULE_TARGET).map(str::trim));
+    let targets = targets.filter(|target| !target.is_empty());
+    targets.flat_map(|target| [(Operation::Read, topic), (Operation::Write, target)]).collect()
+}
+
+fn refused_work(why: LastingWorkError) -> Refused {
+    (ErrorCode::TopicAuthorizationFailed, why.to_string())
 }
 
 /// The whole configuration of a topic created with the overrides `set`, for the CreateTopics response.

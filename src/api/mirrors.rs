@@ -1,7 +1,7 @@
 //! The private calls of mirrors.
 
 use super::audit::private_change;
-use super::configs::requester;
+use super::authorizer::present_user;
 use super::context::Context;
 use super::private_calls::CallResult;
 use common::audit::AuditOutcome;
@@ -24,7 +24,7 @@ pub(super) async fn serve(cx: &Context, request: MirrorRequest) -> CallResult<Mi
         }
         _ => None,
     };
-    let report = mirror::serve(&cx.node.services.mirrors, request, requester(cx)).await;
+    let report = mirror::serve(&cx.node.services.mirrors, request, present_user(&cx.peer)).await;
     if let Some(change) = change {
         // The text of an error can quote the source's credentials.
         change.finish(if report.errors.is_empty() {

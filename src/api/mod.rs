@@ -59,12 +59,14 @@ mod versions;
 mod voters;
 
 pub use audit::AuditClass;
+pub(crate) use authorizer::present_user;
 pub use context::{BrokerContext, Context, ControllerContext, Node, ServingNode};
 pub(crate) use fetch::{serve_progress, serve_stream};
 pub use private_calls::{PRIVATE_CALLS, PrivateCallRow};
 pub use reply::{ApiReply, Handled};
 pub use routes::{ROUTES, Route};
 pub(crate) use routes::{serve, serve_usual};
+pub use sasl::TokenLoginFailure;
 pub(crate) use sasl::{delay_refusal, log_in, log_in_by_token};
 pub(crate) use sqs_secrets::sqs_secret;
 pub use telemetry::{TelemetryQueue, TelemetryReceiver};

@@ -15,7 +15,7 @@ use kafka_protocol::messages::create_topics_response::CreatableTopicResult;
 use metadata::MetadataImage;
 use metadata::change::Operation;
 use metadata::controller::{RestoreTopics, TopicToRestore};
-use metadata::image::{AclRequester, AclVerdict, ConfigResource, RestorableTopic};
+use metadata::image::{AclVerdict, ConfigResource, RestorableTopic};
 use std::sync::Arc;
 use transport::wire::tagged;
 
@@ -104,9 +104,9 @@ fn saved_field(cx: &Context, queue: &str) -> Bytes {
 
 /// Whether a deleted topic belongs to queues that the client may create.
 fn is_own_part(cx: &Context, image: &MetadataImage, deleted: &RestorableTopic) -> bool {
-    let (principal, operation) = (cx.peer.principal(), Operation::Create);
+    let (user, operation) = (super::present_user(&cx.peer), Operation::Create);
     let verdict = cx.node.refusal(image, &cx.peer, operation, Resource::Topic(&deleted.topic.name));
-    let requester = AclRequester { principal: &principal, host: cx.peer.host(), operation };
+    let requester = user.asking(operation);
     verdict != Some(AclVerdict::Denied) && host::queue_rights::on_part(image, requester, &deleted.configs)
 }
 
@@ -118,7 +118,9 @@ fn may_restore(cx: &Context, image: &MetadataImage, topic: &TopicToRestore) -> b
     };
     let may_deliver = |deleted: &Arc<RestorableTopic>| {
         let values = deleted.configs.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())));
-        configs::authorize_target(cx, &topic.name, values).is_ok()
+        // The schedule keeps its stored principal, so the permissions of the client's groups suffice.
+        let needed = configs::delivery_permissions(&topic.name, values);
+        needed.into_iter().all(|(operation, name)| cx.permits(image, operation, Resource::Topic(name)))
     };
     let meant = Vec::from_iter(deleted(image, topic));
     let is_part = !meant.is_empty() && meant.iter().all(|deleted| is_own_part(cx, image, deleted));

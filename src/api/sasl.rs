@@ -12,9 +12,12 @@ use config::security::{Mechanism, NodeLogin};
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::StrBytes;
 use serde_json::json;
+use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
-use transport::sasl::{ClientExchange, KerberosError, LoginAttempt, LoginStep, MechanismChoice};
+use transport::sasl::{
+    ClientExchange, EXPIRED_LIFETIME, KerberosError, LoginAttempt, LoginStep, MechanismChoice, bearer_message,
+};
 use transport::wire::response::{Outgoing, ResponseChunk, ResponseFrame};
 use transport::wire::{ClientInfo, RequestHeader};
 
@@ -164,6 +167,8 @@ fn record_login(cx: &Context<Node>, request: &'static str, outcome: &AuditOutcom
         client.principal = claimed_name.map(|name| format!("User:{name}"));
     } else if login.is_by_token() {
         details["token_id"] = claimed_name.into();
+    } else if mechanism == Mechanism::OauthBearer && cx.node.config.security.has_groups() {
+        details["groups"] = json!(cx.peer.user().1);
     }
     let mut event = AuditEvent::login(client, request, details);
     if request == SASL && *outcome == AuditOutcome::Success {
@@ -190,14 +195,41 @@ pub async fn log_in(cx: &Context<Node>, user: String, password: Secret) -> bool 
     seam::run_blocking(try_mechanisms).await
 }
 
-/// Logs in a client of the schema registry by its OAuth token (RFC 7628).
-pub(crate) fn log_in_by_token(cx: &Context<Node>, token: &str) -> bool {
+/// The reason why an HTTP client cannot log in by its token.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TokenLoginFailure {
+    #[error("this node accepts no tokens: OAUTHBEARER is not enabled for clients")]
+    Disabled,
+    #[error("{KEYS_UNKNOWN}: try again, and check drave status if that lasts")]
+    UnknownKey,
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Logs in an HTTP client by its OAuth token, and returns the lifetime of the login. `request` is the name of the
+/// interface in the audit log.
+pub(crate) fn log_in_by_token(
+    cx: &Context<Node>,
+    request: &'static str,
+    token: &str,
+) -> Result<Duration, TokenLoginFailure> {
     let choice = cx.peer.login.as_ref().map(|login| login.begin(Mechanism::OauthBearer.name(), false));
-    choice == Some(MechanismChoice::Accepted)
-        && matches!(
-            step(cx, "SchemaRegistry", format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()),
-            LoginStep::Done { .. }
-        )
+    if choice != Some(MechanismChoice::Accepted) {
+        return Err(TokenLoginFailure::Disabled);
+    }
+    match step(cx, request, &bearer_message(token, &Default::default())) {
+        LoginStep::Done { lifetime: Some(EXPIRED_LIFETIME), .. } => Err(TokenLoginFailure::Refused(
+            "the token has just expired according to this node's clock".into(),
+        )),
+        LoginStep::Done { lifetime, .. } => Ok(lifetime.unwrap_or_default()),
+        LoginStep::RefusedToken { why, .. } => {
+            // A Kafka client's failure is counted at its next message.
+            CONNECTIONS.login(&cx.peer.listener, false);
+            Err(TokenLoginFailure::Refused(why.to_string()))
+        }
+        LoginStep::Unavailable => Err(TokenLoginFailure::UnknownKey),
+        _ => Err(TokenLoginFailure::Refused("the token is malformed".into())),
+    }
 }
 
 /// Both sides of one SASL exchange.

@@ -8,7 +8,7 @@ use host::private_call::WithBatches;
 use schema::registry::{RegistryRequest, RegistryResponse};
 
 pub(super) async fn serve(cx: &Context, request: RegistryRequest) -> CallResult<RegistryResponse> {
-    Ok(cx.node.services.schemas.serve_from(request, cx.peer.host(), audited_client(cx)).await)
+    Ok(cx.node.services.schemas.serve_from(request, super::present_user(&cx.peer), audited_client(cx)).await)
 }
 
 pub(super) async fn write(cx: &Context, request: UserRequest) -> CallResult<RegistryResponse> {

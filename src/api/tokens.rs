@@ -7,6 +7,7 @@ use super::context::{Context, ServingNode};
 use super::{Api, ApiReply, Handled};
 use common::audit::AuditOutcome;
 use common::types::{ErrorCode, Wall};
+use host::lasting_work::LastingWorkError;
 use kafka_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };
@@ -17,12 +18,14 @@ use metadata::controller::{CreateDelegationToken, SetTokenExpiry};
 use serde_json::json;
 use std::collections::HashSet;
 use transport::sasl::{ANONYMOUS, DelegationTokenKey, ScramAccount, ScramLogin, TokenOwner};
-use transport::wire::text;
+use transport::wire::{tagged, text};
 
 /// The type of principals that can renew tokens.
 const USER: &str = "User";
 /// The first version of CreateDelegationToken and DescribeDelegationToken with the requester (KIP-373).
 const REQUESTER_SINCE: i16 = 3;
+/// The first version of CreateDelegationToken with tagged fields.
+const TAGS_SINCE: i16 = 2;
 
 /// The account of a SCRAM login.
 pub(crate) fn scram_account<N: ServingNode>(
@@ -61,6 +64,14 @@ impl Api for CreateDelegationTokenRequest {
     async fn handle(self, cx: Context) -> Handled<CreateDelegationTokenResponse> {
         let requester = cx.peer.principal().to_string();
         let owner = owner(&self, &requester);
+        if let Err(why) = check_groups(&cx, &owner, &requester) {
+            let response = creation_response(cx.version(), &owner, &requester);
+            let mut response = response.with_error_code(ErrorCode::DelegationTokenAuthorizationFailed.code());
+            if cx.version() >= TAGS_SINCE {
+                response.unknown_tagged_fields.insert(tagged::TOKEN_REFUSAL, why.to_string().into());
+            }
+            return Ok(ApiReply::Now(response));
+        }
         Ok(ApiReply::Now(match create(&cx, self, owner.clone(), requester.clone()).await {
             Ok((token, hmac)) => creation_response(cx.version(), &token.owner, &token.requester)
                 .with_issue_timestamp_ms(token.issued_at)
@@ -74,6 +85,15 @@ impl Api for CreateDelegationTokenRequest {
 
     fn refuse(code: ErrorCode) -> CreateDelegationTokenResponse {
         CreateDelegationTokenResponse::default().with_error_code(code.code())
+    }
+}
+
+/// A delegation token has no groups.
+fn check_groups(cx: &Context, owner: &str, requester: &str) -> Result<(), LastingWorkError> {
+    if owner == requester {
+        cx.check_group_denials((Operation::CreateTokens, Resource::User(owner)), |_, _| true)
+    } else {
+        cx.authorize_alone(Operation::CreateTokens, Resource::User(owner))
     }
 }
 

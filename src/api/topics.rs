@@ -74,7 +74,7 @@ pub(super) async fn create_topics(
     let names: Vec<TopicName> = topics.iter().map(|topic| topic_name(&topic.name)).collect();
     let overrides: HashMap<String, Overrides> =
         topics.iter().map(|topic| (topic.name.clone(), topic.overrides())).collect();
-    let create = CreateTopics { topics, validate_only, requester: Some(configs::requester(cx)) };
+    let create = CreateTopics { topics, validate_only, requester: Some(super::present_user(&cx.peer)) };
     let outcomes = if owners.is_empty() {
         cx.node.metadata.submit(create).await
     } else {

@@ -3,6 +3,7 @@
 use super::context::{Context, ControllerContext, Envelope, Node};
 use super::{Api, ApiReply, Handled, ROUTES, reply};
 use common::types::ErrorCode;
+use host::private_call::to_json;
 use kafka_protocol::protocol::{Request, StrBytes};
 use metadata::change::SupportedFeature;
 use metadata::features;
@@ -62,6 +63,10 @@ impl Api<Node> for ApiVersionsRequest {
             served
                 .unknown_tagged_fields
                 .extend(self.unknown_tagged_fields.remove_entry(&tagged::PERMITS_ALL));
+        }
+        if self.unknown_tagged_fields.contains_key(&tagged::OWN_USER) {
+            let (principal, groups) = cx.peer.user();
+            served.unknown_tagged_fields.insert(tagged::OWN_USER, to_json((&*principal, groups)));
         }
         Ok(ApiReply::Now(with_features(served, &cx.node, cx.version())))
     }

@@ -23,6 +23,12 @@ impl SessionCookie {
         }
     }
 
+    /// The cookie of a login at the identity provider, which comes along when the provider sends the browser back.
+    pub fn for_sign_in(&self) -> SessionCookie {
+        let attributes = self.attributes.replace("SameSite=Strict", "SameSite=Lax");
+        SessionCookie { name: format!("{}-sign-in", self.name), attributes }
+    }
+
     /// The cookies of other applications may contain any bytes (RFC 9110, 5.5).
     pub fn token<'a>(&self, headers: &'a HeaderMap) -> Option<&'a str> {
         let mut cookies =

@@ -1,7 +1,6 @@
 //! The reasons for which the console refuses a request.
 
-use crate::http::HttpBodyError;
-use crate::http::HttpLoginError;
+use crate::http::{HttpBodyError, HttpLoginError, SignInError};
 use cli::CommandError;
 use client::ClientError;
 use hyper::StatusCode;
@@ -27,6 +26,8 @@ pub enum ConsoleError {
     LoggedOut,
     #[error(transparent)]
     Login(#[from] HttpLoginError),
+    #[error(transparent)]
+    SignIn(#[from] SignInError),
     #[error("the node is starting")]
     Starting,
     #[error("this is a controller-only node: open the console on a broker")]
@@ -92,6 +93,8 @@ impl ConsoleError {
             | ConsoleError::ForeignPage => StatusCode::FORBIDDEN,
             ConsoleError::LoggedOut => StatusCode::UNAUTHORIZED,
             ConsoleError::Login(error) => error.status(),
+            ConsoleError::SignIn(SignInError::Disabled) => StatusCode::BAD_REQUEST,
+            ConsoleError::SignIn(_) => StatusCode::BAD_GATEWAY,
             ConsoleError::Starting
             | ConsoleError::NoBroker
             | ConsoleError::Slow

@@ -23,30 +23,32 @@ mod proxy;
 mod records;
 mod schemas;
 mod settings;
+mod sign_in;
 mod topics;
 mod workers;
 
 use crate::api::{BrokerContext, Context, Node};
 use crate::http::UserConnection;
 use crate::http::{
-    self, HttpRequest, HttpResponse, HttpRoutes, LoginMethod, Sessions, Visitor, context, read_body,
-    with_type,
+    self, HttpLoginError, HttpRequest, HttpResponse, HttpRoutes, HttpUser, LoginMethod, Sessions, Visitor,
+    context, read_body, with_type,
 };
 use cli::ConsoleCommand;
 use client::ClusterClient;
 use common::seam::CatchPanic;
 use config::{ConsoleAccess, MonitoringSettings, RemoteConsoleSettings};
-use cookie::SessionCookie;
 use error::ConsoleError;
 pub use group_records::decode_group_record;
-use hyper::body::Bytes;
+use hyper::body::{Bytes, Incoming};
 use hyper::header::{CACHE_CONTROL, HeaderName, HeaderValue, SET_COOKIE};
+use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 use kafka_protocol::messages::ApiKey;
 use schemas::ConsoleSchemas;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
+use sign_in::{BrowserRequest, CALLBACK};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use tokio::runtime::Handle;
@@ -91,6 +93,8 @@ struct Shared {
     node: OnceLock<Node>,
     /// The login key in the log, for nodes whose clients do not log in.
     key: String,
+    /// The secret from which the values of logins at the identity provider follow.
+    sign_in_key: String,
     sessions: Sessions,
     schemas: ConsoleSchemas,
     workers: ConsoleWorkers,
@@ -110,6 +114,12 @@ struct SessionState {
     /// `None` before the login.
     user: Option<String>,
     login: LoginMethod,
+    /// The browser can also sign in at the identity provider.
+    #[serde(rename = "hasProvider", skip_serializing_if = "std::ops::Not::not")]
+    has_provider: bool,
+    /// The reason why that, or the renewal of its token, has just failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<cluster::ClusterName>,
 }
@@ -124,6 +134,7 @@ impl Console {
             runtime: Handle::current(),
             node: OnceLock::new(),
             key: nonce(),
+            sign_in_key: nonce(),
             sessions: Sessions::default(),
             schemas: ConsoleSchemas::new(&config.schema_registry)?,
             workers: ConsoleWorkers::default(),
@@ -184,7 +195,7 @@ impl Console {
     }
 
     async fn answer(&self, peer: Visitor, request: HttpRequest) -> Result<HttpResponse, ConsoleError> {
-        let Shared { access, remote, sessions, .. } = &*self.0;
+        let Shared { access, remote, .. } = &*self.0;
         guard::check_machine(*access, peer.remote.ip())?;
         let (mut head, body) = request.into_parts();
         let forwarded = proxy::forwarded(&remote.trusted_proxies, &peer, &mut head.headers)?;
@@ -195,7 +206,10 @@ impl Console {
         let direct = forwarded.is_none().then(|| peer.clone());
         let (path, visitor) = (stripped.unwrap_or(head.uri.path()), forwarded.unwrap_or(peer));
         guard::check_machine(*access, visitor.remote.ip())?;
-        let Some(path) = path.strip_prefix(DATA) else { return files::serve(&head, prefix, path) };
+        let data_path = path.strip_prefix(DATA).map(str::to_owned);
+        if data_path.is_none() && path.strip_prefix(PAGES) != Some(CALLBACK) {
+            return files::serve(&head, prefix, path);
+        }
         let Node::Broker(node) = self.0.node.get().ok_or(ConsoleError::Starting)?.clone() else {
             return Err(ConsoleError::NoBroker);
         };
@@ -203,21 +217,38 @@ impl Console {
         if head.method != Method::GET {
             guard::check_change(&head.headers)?;
         }
-        let cookie = SessionCookie::new(&host, prefix, visitor.is_encrypted);
-        let token = cookie.token(&head.headers).unwrap_or_default();
-        let mut user = sessions.user(token, visitor.remote.ip());
-        if user.take_if(|user| user.is_revoked(&node)).is_some() {
-            sessions.end(token);
+        let browser = BrowserRequest::new(node, visitor, &host, prefix);
+        let Some(path) = data_path else {
+            let query = head.uri.query().unwrap_or_default().to_owned();
+            return self.in_runtime(self.0.clone().finish_sign_in(browser, head.headers, query)).await;
+        };
+        let response = self.serve_data(browser, &path, &head, body).await?;
+        if head.method == Method::POST && path.starts_with("session") {
+            direct.inspect(|peer| proxy::warn_if_ignored(peer, &head.headers));
         }
+        Ok(response)
+    }
+
+    async fn serve_data(
+        &self,
+        browser: BrowserRequest,
+        path: &str,
+        head: &Parts,
+        body: Incoming,
+    ) -> Result<HttpResponse, ConsoleError> {
+        let (shared, sessions) = (self.0.clone(), &self.0.sessions);
+        let token = browser.cookie.token(&head.headers).unwrap_or_default();
+        let mut user = shared.user(&browser, token).await;
+        let expired = user.take_if(|user| !user.client.permits_requests());
         // Strangers must not fill the memory.
         let body = read_body(body, if user.is_some() { MAX_BODY_BYTES } else { MAX_LOGIN_BYTES }).await;
         let query = head.uri.query().unwrap_or_default().to_owned();
         let request =
             body.map(|body| DataRequest { method: head.method.clone(), path: path.into(), query, body });
-        let shared = self.0.clone();
         match (head.method.as_str(), path) {
             ("POST", "session") => {
-                let credentials = request?.parse()?;
+                let (BrowserRequest { node, visitor, cookie, .. }, credentials) =
+                    (browser, request?.parse()?);
                 // Not cancelled with the connection, which would evade the log and the limit on password checks.
                 let (sender, user) = oneshot::channel();
                 let login = async move {
@@ -225,22 +256,27 @@ impl Console {
                 };
                 self.0.runtime.spawn(CatchPanic(Box::pin(login)));
                 let user = user.await.map_err(|_| ConsoleError::Bug)??;
-                direct.inspect(|peer| proxy::warn_if_ignored(peer, &head.headers));
-                with_cookie(cookie.header(Some(&sessions.open(user))))
+                set_cookie(data(&json!({}))?, cookie.header(Some(&sessions.open(user))))
             }
+            ("POST", "session/provider") => self.in_runtime(shared.begin_sign_in(browser)).await,
             ("DELETE", "session") => {
                 sessions.end(token);
-                with_cookie(cookie.header(None))
+                if let Some(user) = user {
+                    self.0.runtime.spawn(CatchPanic(Box::pin(user.revoke())));
+                }
+                set_cookie(data(&json!({}))?, browser.cookie.header(None))
             }
             ("GET", "session") => {
-                let cluster = user.as_ref().map(|user| cluster::name(&node, &user.client.listener));
-                let user = user.map(|user| user.client.principal().to_string());
-                data(&SessionState { user, cluster, login: LoginMethod::for_visitor(&node.config, &visitor) })
+                // The page asks after each refusal, so an expired session ends here, with its reason.
+                let failure =
+                    expired.inspect(|_| sessions.end(token)).and_then(|user| user.renewal_failure());
+                let failure = failure.map(|why| format!("Your session was not renewed: {why}"));
+                session_state(&browser, user, failure.or_else(|| browser.failure(&head.headers)))
             }
-            _ if cluster::is_for_another(&node, &head.headers) => Err(ConsoleError::LoggedOut),
+            _ if cluster::is_for_another(&browser.node, &head.headers) => Err(ConsoleError::LoggedOut),
             _ => {
-                self.in_runtime(shared.show(node, user.ok_or(ConsoleError::LoggedOut)?.client, request?))
-                    .await
+                let client = user.ok_or(ConsoleError::LoggedOut)?.client;
+                self.in_runtime(shared.show(browser.node, client, request?)).await
             }
         }
     }
@@ -328,10 +364,31 @@ fn link_host(access: ConsoleAccess, address: IpAddr) -> Option<String> {
     (access == ConsoleAccess::All || (is_local && access != ConsoleAccess::None)).then_some(host)
 }
 
-fn with_cookie(cookie: String) -> Result<HttpResponse, ConsoleError> {
-    let mut response = data(&json!({}))?;
+fn session_state(
+    browser: &BrowserRequest,
+    user: Option<HttpUser>,
+    failure: Option<String>,
+) -> Result<HttpResponse, ConsoleError> {
+    let provider = browser.provider();
+    let login = match provider {
+        Err(ConsoleError::Login(HttpLoginError::Unencrypted)) => LoginMethod::Unencrypted,
+        _ => LoginMethod::for_visitor(&browser.node.config, &browser.visitor),
+    };
+    let cluster = user.as_ref().map(|user| cluster::name(&browser.node, &user.client.listener));
+    let user = user.map(|user| user.client.principal().to_string());
+    let state = SessionState { user, login, has_provider: provider.is_ok(), failure, cluster };
+    let response = data(&state)?;
+    // The page shows a failure once.
+    if state.failure.is_some() {
+        set_cookie(response, browser.cookie.for_sign_in().header(None))
+    } else {
+        Ok(response)
+    }
+}
+
+fn set_cookie(mut response: HttpResponse, cookie: String) -> Result<HttpResponse, ConsoleError> {
     let cookie = HeaderValue::try_from(cookie);
-    response.headers_mut().insert(SET_COOKIE, cookie.map_err(|_| ConsoleError::Bug)?);
+    response.headers_mut().append(SET_COOKIE, cookie.map_err(|_| ConsoleError::Bug)?);
     Ok(response)
 }
 

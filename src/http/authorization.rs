@@ -5,7 +5,7 @@ use super::login::{
     client_auth, client_listeners, connect,
 };
 use super::sessions::HttpUser;
-use crate::api::{self, BrokerContext};
+use crate::api::{self, BrokerContext, TokenLoginFailure};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use config::BrokerConfig;
@@ -59,10 +59,7 @@ impl HeaderLogins {
         let basic = basic_credentials(secret).filter(|_| scheme.eq_ignore_ascii_case("basic"));
         let (mechanism, outcome) = match first.method {
             LoginMethod::Key => {
-                return Ok(remember(HttpUser {
-                    client: connect(node, visitor, &first.name).peer,
-                    password: None,
-                }));
+                return Ok(remember(HttpUser::new(connect(node, visitor, &first.name).peer)));
             }
             _ if exposes_secret(node, visitor, header) => ("password", Err(HttpLoginError::Unencrypted)),
             // The mechanism records this login.
@@ -156,7 +153,13 @@ fn by_token(
 ) -> Result<Arc<ClientInfo>, HttpLoginError> {
     // The others also want a certificate, which the visitor lacks.
     let listeners = listeners.iter().filter(|it| it.method != LoginMethod::Certificate);
-    let found =
-        listeners.map(|it| connect(node, visitor, &it.name)).find(|cx| api::log_in_by_token(cx, token));
-    found.map(|cx| cx.peer).ok_or(HttpLoginError::NoCredentials)
+    let mut failure = HttpLoginError::NoCredentials;
+    for cx in listeners.map(|it| connect(node, visitor, &it.name)) {
+        match api::log_in_by_token(&cx, "SchemaRegistry", token) {
+            Ok(_) => return Ok(cx.peer),
+            Err(TokenLoginFailure::Disabled) => {}
+            Err(why) => failure = why.into(),
+        }
+    }
+    Err(failure)
 }

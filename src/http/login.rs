@@ -1,7 +1,7 @@
 //! Logins over HTTP. A user has the permissions of a Kafka client with the same principal and address.
 
 use super::sessions::{HttpUser, PasswordState};
-use crate::api::{self, BrokerContext, Context, Node};
+use crate::api::{self, BrokerContext, Context, Node, TokenLoginFailure};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use common::audit::{AuditEvent, AuditOutcome, AuditedClient};
 use common::metrics::CONNECTIONS;
@@ -37,12 +37,15 @@ pub enum HttpLoginError {
     WrongMethod,
     #[error("valid credentials are required, by basic authentication or as a bearer token")]
     NoCredentials,
+    #[error(transparent)]
+    Token(#[from] TokenLoginFailure),
 }
 
 impl HttpLoginError {
     pub fn status(&self) -> StatusCode {
         match self {
             HttpLoginError::NoCredentials
+            | HttpLoginError::Token(_)
             | HttpLoginError::WrongKey
             | HttpLoginError::WrongPassword
             | HttpLoginError::NoCertificate => StatusCode::UNAUTHORIZED,
@@ -79,7 +82,7 @@ pub enum LoginMethod {
     Unencrypted,
     /// With the certificate of a Kafka client.
     Certificate,
-    /// Clients of the broker need tokens or Kerberos tickets, which the console does not support.
+    /// Clients of the broker need tokens or Kerberos tickets. The console then has at most single sign-on.
     Unsupported,
     /// With the key in the log of the node. Clients of the broker do not log in.
     Key,
@@ -114,7 +117,7 @@ impl Visitor {
         Visitor { remote, is_encrypted: false, certificate: None }
     }
 
-    pub(super) fn may_send_secrets(&self, config: &BrokerConfig) -> bool {
+    pub fn may_send_secrets(&self, config: &BrokerConfig) -> bool {
         self.is_encrypted
             || self.remote.ip().is_loopback()
             || config.monitoring.remote_console.accepts_plaintext_passwords
@@ -267,7 +270,7 @@ async fn check(
         (LoginMethod::Unencrypted, _) => return Err(HttpLoginError::Unencrypted),
         _ => return Err(HttpLoginError::WrongMethod),
     }
-    Ok(HttpUser { client: cx.peer, password: None })
+    Ok(HttpUser::new(cx.peer))
 }
 
 pub(super) async fn by_password(
@@ -284,7 +287,7 @@ pub(super) async fn by_password(
         let cx = connect(node, visitor, &listener.name);
         if api::log_in(&cx, user.to_owned(), Secret::new(password)).await {
             CONNECTIONS.login(&cx.peer.listener, true);
-            return Ok(HttpUser { client: cx.peer, password: Some(Arc::new(state)) });
+            return Ok(HttpUser { password: Some(Arc::new(state)), ..HttpUser::new(cx.peer) });
         }
         first.get_or_insert(cx);
     }
@@ -308,7 +311,7 @@ pub(super) fn by_certificate(
     if listener.method != LoginMethod::Certificate || !client.is_identified() {
         return Err(HttpLoginError::NoCredentials);
     }
-    Ok(HttpUser { client, password: None })
+    Ok(HttpUser::new(client))
 }
 
 pub(super) fn new_client(remote: SocketAddr, listener: &str) -> ClientInfo {

@@ -16,6 +16,7 @@ mod routes;
 mod schema_registry;
 mod server;
 mod sessions;
+mod single_sign_on;
 mod sqs_host;
 mod user_connection;
 
@@ -28,6 +29,7 @@ pub use query::query_parameter;
 pub use routes::{HttpRequest, HttpResponse, HttpRoutes, in_chunks, plain_text, with_type};
 pub use schema_registry::serve_registry;
 pub use server::{HttpBindError, HttpServer};
-pub use sessions::Sessions;
+pub use sessions::{HttpUser, Sessions};
+pub use single_sign_on::{SignInError, SignOnProvider};
 pub use sqs_host::{SQS_LISTENER, SqsHost};
 pub use user_connection::UserConnection;

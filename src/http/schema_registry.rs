@@ -6,7 +6,7 @@ use super::handshakes::tls_for_programs;
 use super::{
     HttpBodyError, HttpRequest, HttpResponse, HttpRoutes, HttpServer, Visitor, read_body, with_type,
 };
-use crate::api::Node;
+use crate::api::{Node, present_user};
 use crate::services::schemas::too_large;
 use common::audit::AuditedClient;
 use hyper::body::{Body, Incoming};
@@ -67,7 +67,7 @@ impl Endpoint {
             accepts_new_fields: header(&NEW_FIELDS).eq_ignore_ascii_case("true"),
         };
         let audited = AuditedClient { address: origin.ip().to_string(), ..client.audited(None) };
-        Ok(node.services.schemas.serve_from(request, client.host(), audited.into()).await)
+        Ok(node.services.schemas.serve_from(request, present_user(&client), audited.into()).await)
     }
 }
 

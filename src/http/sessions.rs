@@ -1,5 +1,6 @@
 //! The sessions of users who have logged in.
 
+use super::single_sign_on::SessionGrant;
 use crate::api::ControllerContext;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -10,7 +11,7 @@ use tokio::time::Instant;
 use transport::sasl::{SaslServer, ScramCredential, nonce};
 use transport::wire::ClientInfo;
 
-/// The time after which a user has to log in again.
+/// The time after which a user has to log in again, unless the identity provider has renewed the login meanwhile.
 const MAX_AGE: Duration = Duration::from_secs(12 * 60 * 60);
 /// Beyond this number, the oldest session ends.
 const MAX_SESSIONS: usize = 1_000;
@@ -29,8 +30,10 @@ struct Session {
 #[derive(Clone)]
 pub struct HttpUser {
     pub client: Arc<ClientInfo>,
-    /// `None` after a login with the key or a certificate.
+    /// `None` unless the user has logged in with a password.
     pub(super) password: Option<Arc<PasswordState>>,
+    /// `None` unless the identity provider can renew the login.
+    pub(super) grant: Option<Arc<SessionGrant>>,
 }
 
 /// The stored credentials of a user at one moment.
@@ -49,6 +52,10 @@ impl PasswordState {
 }
 
 impl HttpUser {
+    pub(super) fn new(client: Arc<ClientInfo>) -> HttpUser {
+        HttpUser { client, password: None, grant: None }
+    }
+
     /// Whether the user was deleted, or has a new password.
     pub fn is_revoked(&self, node: &ControllerContext) -> bool {
         let Some(then) = &self.password else { return false };
@@ -75,12 +82,20 @@ impl Sessions {
         token
     }
 
-    /// The user to whom a token belongs. `None` if the session has ended or has another address.
+    /// The user to whom a token belongs. `None` if the session has ended or has another address. The user's login may
+    /// have expired.
     pub fn user(&self, token: &str, remote: IpAddr) -> Option<HttpUser> {
         let open = self.open.lock();
         let Session { user: user @ HttpUser { client, .. }, begun } = open.get(token)?;
-        let is_valid = client.remote.ip() == remote && begun.elapsed() < MAX_AGE && client.permits_requests();
+        let is_valid = client.remote.ip() == remote && begun.elapsed() < MAX_AGE;
         is_valid.then(|| user.clone())
+    }
+
+    /// Continues a session with a new login, unless it has ended.
+    pub fn renew(&self, token: &str, user: HttpUser) {
+        if let Some(session) = self.open.lock().get_mut(token) {
+            *session = Session { user, begun: Instant::now() };
+        }
     }
 
     pub fn end(&self, token: &str) {
@@ -96,7 +111,7 @@ mod tests {
     fn a_session_belongs_to_one_address_and_ends_with_the_login() {
         let sessions = Sessions::default();
         let client = |id| Arc::new(ClientInfo::new(id, "10.0.0.1:5000".parse().unwrap(), "C".into()));
-        let client = |id| HttpUser { client: client(id), password: None };
+        let client = |id| HttpUser::new(client(id));
         let [here, there] = ["10.0.0.1", "10.0.0.2"].map(|address| address.parse::<IpAddr>().unwrap());
         let first = sessions.open(client(0));
         assert!(sessions.user(&first, here).is_some());
@@ -105,5 +120,7 @@ mod tests {
         assert!(sessions.user(&first, here).is_none(), "the oldest of too many sessions has ended");
         sessions.end(&others[0]);
         assert!(sessions.user(&others[0], here).is_none() && sessions.user(&others[1], here).is_some());
+        sessions.renew(&others[0], client(0));
+        assert!(sessions.user(&others[0], here).is_none(), "a renewal does not undo a logout");
     }
 }

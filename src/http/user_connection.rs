@@ -4,7 +4,6 @@ use crate::api::{self, BrokerContext, Node};
 use client::{HostAnswer, HostBroker};
 use common::types::BrokerId;
 use hyper::body::Bytes;
-use peer::ConsoleUser;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
@@ -43,11 +42,7 @@ impl UserConnection {
     }
 
     async fn connect(&self, to: BrokerId) -> io::Result<Dialed> {
-        let user = ConsoleUser {
-            principal: self.client.principal().to_string(),
-            host: self.client.host().to_owned(),
-        };
-        self.node.services.brokers.dial_for(to, &user).await
+        self.node.services.brokers.dial_for(to, &api::present_user(&self.client)).await
     }
 }
 

@@ -84,8 +84,15 @@ impl LocalKafka {
 
     /// Starts with the keys for its first port. The next one is free for another listener.
     pub fn start_at(settings: impl Fn(u16) -> Vec<(&'static str, String)>) -> LocalKafka {
+        LocalKafka::with_variables(&[], settings)
+    }
+
+    pub fn with_variables(
+        variables: &[(&'static str, String)],
+        settings: impl Fn(u16) -> Vec<(&'static str, String)>,
+    ) -> LocalKafka {
         let lines = |port| settings(port).iter().map(|(key, value)| format!("{key}={value}\n")).collect();
-        LocalKafka(LocalCluster::single(None, &[], lines))
+        LocalKafka(LocalCluster::single(None, variables, lines))
     }
 
     /// Stops it cleanly. Its log directory stays until this is dropped.

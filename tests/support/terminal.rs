@@ -61,7 +61,7 @@ impl Terminal {
         Output { command: self.command, status, out: text(&self.shown), err: String::new() }
     }
 
-    fn shown(&mut self) -> String {
+    pub fn shown(&mut self) -> String {
         self.shown.extend(self.screen.try_iter().flatten());
         text(&self.shown)
     }

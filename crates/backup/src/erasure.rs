@@ -17,7 +17,6 @@ use host::metadata_wait::catch_up;
 use host::steps::retry_during_failover;
 use metadata::change::{AclResourceType, Operation};
 use metadata::features;
-use metadata::image::AclRequester;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use storage::kafka_uuid;
@@ -43,14 +42,13 @@ async fn prepare(cx: BackupContext<'_>, job: &Job) -> BackupResult<Uuid> {
 
 fn authorize(cx: BackupContext<'_>, job: &Job, topic: &str) -> BackupResult<()> {
     let (broker, user) = (&cx.services.broker, &job.user);
-    let asking =
-        || AclRequester { principal: &user.principal, host: &user.host, operation: Operation::Delete };
+    let asking = user.asking(Operation::Delete);
     let image = broker.metadata.image();
-    let Some(verdict) = acls::refusal(&broker.config, &image, asking(), AclResourceType::Topic, topic) else {
+    let Some(verdict) = acls::refusal(&broker.config, &image, asking, AclResourceType::Topic, topic) else {
         return Ok(());
     };
     acls::log_refusal(
-        acls::absent_client(&job.user),
+        acls::absent_client(&user.alone()),
         Operation::Delete,
         AclResourceType::Topic,
         topic,

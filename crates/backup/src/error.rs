@@ -31,6 +31,8 @@ pub(crate) enum BackupError {
     InvalidSource(TierError),
     #[error("{action} requires the {operation:?} permission on topic {topic:.249}")]
     Forbidden { action: &'static str, operation: Operation, topic: String },
+    #[error(transparent)]
+    LastingWork(#[from] host::lasting_work::LastingWorkError),
     #[error("under the name {new_name}, the records would escape the ACL {acl}: add it for that name first")]
     EscapesDenial { new_name: String, acl: String },
     #[error(

@@ -11,7 +11,7 @@ use common::seam::bucket::BucketError;
 use common::types::{ErrorCode, Uuid};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use host::steps::POLL_INTERVAL;
-use metadata::principals::ConfigRequester;
+use metadata::principals::PresentUser;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use storage::kafka_uuid;
@@ -33,7 +33,7 @@ pub struct BackupJobs {
 
 pub(super) struct Job {
     operation: BackupOperation,
-    pub user: ConfigRequester,
+    pub user: PresentUser,
     /// `None` if the operation changes nothing.
     change: Option<AuditEvent>,
     pub report: Mutex<BackupReport>,
@@ -44,7 +44,7 @@ impl BackupJobs {
     pub fn start(
         &self,
         operation: BackupOperation,
-        user: ConfigRequester,
+        user: PresentUser,
         change: Option<AuditEvent>,
     ) -> Result<BackupReport, ErrorCode> {
         let mut all = self.all.lock();

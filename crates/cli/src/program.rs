@@ -90,6 +90,10 @@ pub enum ProgramCommand {
     Debug(commands::debug::DebugArgs),
     /// Manages saved cluster addresses and connection settings
     Context(commands::context::ContextArgs),
+    /// Signs you in to a context through its identity provider
+    Login(commands::login::LoginArgs),
+    /// Forgets the tokens of `drave login`
+    Logout(commands::login::LoginArgs),
     /// Prints a completion script for a shell: bash, zsh, fish, elvish or powershell
     Completion {
         /// bash, zsh, fish, elvish or powershell
@@ -174,7 +178,8 @@ impl ProgramCommand {
             _ => {}
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let reports_quorum = matches!(self, ProgramCommand::Status(_) | ProgramCommand::Ready(_));
+        let explains_itself =
+            matches!(self, ProgramCommand::Status(_) | ProgramCommand::Ready(_) | ProgramCommand::Login(_));
         let mut outcome = runtime.block_on(async {
             match self {
                 ProgramCommand::Topic(args) => args.run().await,
@@ -201,6 +206,8 @@ impl ProgramCommand {
                 ProgramCommand::Import(args) => args.run().await,
                 ProgramCommand::Debug(args) => args.run().await,
                 ProgramCommand::Context(args) => args.run(),
+                ProgramCommand::Login(args) => args.log_in().await,
+                ProgramCommand::Logout(args) => args.log_out().await,
                 ProgramCommand::Completion { .. }
                 | ProgramCommand::Manual { .. }
                 | ProgramCommand::Links { .. }
@@ -208,9 +215,10 @@ impl ProgramCommand {
                 | ProgramCommand::Serve(_) => Ok(()),
             }
         });
-        if !reports_quorum {
+        if !explains_itself {
             outcome = outcome.map_err(|error| runtime.block_on(explain_outage(error)));
         }
+        runtime.block_on(transport::oauth::finish_rotation());
         // Does not wait for a lookup of a host name.
         runtime.shutdown_background();
         outcome

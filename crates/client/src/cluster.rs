@@ -361,6 +361,12 @@ impl ClusterClient {
         id: i32,
         open: Option<ClientConnection>,
     ) -> (i32, Result<ClientConnection, ClientError>) {
+        let open = match open {
+            Some(connection) if connection.is_login_ending() => {
+                Box::pin(connection.logged_in_again(&self.connector)).await
+            }
+            open => open,
+        };
         match open {
             Some(connection) => (id, Ok(connection)),
             None => (id, self.connect_to(id).await),
@@ -374,7 +380,8 @@ impl ClusterClient {
             if is_closed {
                 self.failed = Some(*id);
             }
-            !is_closed && !connection.is_stale()
+            // Without an id, there is no address to which the client could turn if a new login failed.
+            !is_closed && !connection.has_been_idle() && !(*id == UNKNOWN && connection.is_login_ending())
         });
     }
 

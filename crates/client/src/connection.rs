@@ -120,6 +120,9 @@ impl ClientConnection {
         // A broker id comes from a response of the cluster, so the security settings have worked before.
         let is_bootstrap = id < 0;
         let cause = if is_bootstrap { CloseCause::NoResponse } else { CloseCause::Stopped };
+        if let Connector::Network(dialer) = connector {
+            dialer.prepare_login().await.map_err(|error| failed(address, &error, cause))?;
+        }
         let opened = timeout(CONNECT_TIMEOUT, connector.open(id, address)).await;
         let OpenLink { link, expires } = match opened {
             Ok(Ok(opened)) => opened,
@@ -169,7 +172,25 @@ impl ClientConnection {
 
     /// Whether the broker may close this connection soon, so that a request could be lost.
     pub fn is_stale(&self) -> bool {
-        self.link.moved_at.elapsed() > MAX_IDLE || self.expires.is_some_and(|end| Instant::now() >= end)
+        self.has_been_idle() || self.is_login_ending()
+    }
+
+    pub(super) fn has_been_idle(&self) -> bool {
+        self.link.moved_at.elapsed() > MAX_IDLE
+    }
+
+    pub(super) fn is_login_ending(&self) -> bool {
+        self.expires.is_some_and(|end| Instant::now() >= end)
+    }
+
+    /// Renews the login in place, because a share group releases the records of a connection that closes. `None` if
+    /// that fails: a new connection then succeeds, or reports the reason.
+    pub(super) async fn logged_in_again(mut self, connector: &Connector) -> Option<ClientConnection> {
+        let Connector::Network(dialer) = connector else { return None };
+        let stream = self.link.idle_stream().filter(|_| self.awaited.is_empty())?;
+        dialer.prepare_login().await.ok()?;
+        self.expires = dialer.log_in_again(stream, &self.address.host).await.ok()?;
+        Some(self)
     }
 
     /// Whether the broker has closed this idle connection, as it does when it stops.
@@ -183,12 +204,12 @@ impl ClientConnection {
     }
 
     fn ask_versions(&mut self, version: i16) -> Result<(), ClientError> {
-        let mut request = ApiVersionsRequest::default();
-        if version >= VERSIONS_WITH_SOFTWARE {
-            request.client_software_name = StrBytes::from_static_str(COMMAND_CLIENT_ID);
-            request.client_software_version = StrBytes::from_static_str(env!("CARGO_PKG_VERSION"));
-            request.unknown_tagged_fields.insert(tagged::PERMITS_ALL, Bytes::new());
-        }
+        let request = match version {
+            VERSIONS_WITH_SOFTWARE.. => {
+                versions_request().with_unknown_tagged_field(tagged::PERMITS_ALL, Bytes::new())
+            }
+            _ => ApiVersionsRequest::default(),
+        };
         self.queue(version, &request)
     }
 
@@ -334,6 +355,12 @@ impl ClientConnection {
             why: why.to_string(),
         }
     }
+}
+
+pub(super) fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest::default()
+        .with_client_software_name(StrBytes::from_static_str(COMMAND_CLIENT_ID))
+        .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")))
 }
 
 fn brokers_request() -> MetadataRequest {

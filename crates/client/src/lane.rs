@@ -49,6 +49,12 @@ impl LinkLane {
         operation(&mut lock(&self.shared).link)
     }
 
+    /// `None` if another lane exists, or a request is in flight.
+    pub fn idle_link(&mut self) -> Option<&mut Link> {
+        let shared = Arc::get_mut(&mut self.shared)?.get_mut().ok()?;
+        (shared.failure.is_none() && shared.sent == shared.received).then_some(&mut shared.link)
+    }
+
     pub fn is_closed(&self) -> bool {
         let mut shared = lock(&self.shared);
         shared.failure.is_some() || shared.sent == shared.received && shared.link.is_closed()

@@ -147,6 +147,15 @@ impl Link {
         }
     }
 
+    /// For a link without requests in flight. `None` unless it has a connection that no other link shares.
+    pub fn idle_stream(&mut self) -> Option<&mut Stream> {
+        match &mut self.way {
+            Way::Network(stream, _) => Some(stream),
+            Way::Process(..) => None,
+            Way::Shared(lane) => lane.idle_link()?.idle_stream(),
+        }
+    }
+
     pub fn queue(&mut self, frame: Bytes) {
         match &mut self.way {
             Way::Shared(lane) => lane.queue(frame),

@@ -43,7 +43,12 @@ impl ClusterClient {
             .with_renewers(renewers.iter().map(renewer).collect())
             .with_max_lifetime_ms(max_lifetime_ms);
         let token = self.call(Destination::Controller, i16::MAX, &request).await?;
-        ClientError::check("delegation tokens", token.error_code, None)?;
+        let why = token.unknown_tagged_fields.get(&transport::wire::tagged::TOKEN_REFUSAL);
+        ClientError::check(
+            "delegation tokens",
+            token.error_code,
+            why.and_then(|why| str::from_utf8(why).ok()),
+        )?;
         Ok(ListedToken {
             id: token.token_id.to_string(),
             hmac: token.hmac.to_vec(),

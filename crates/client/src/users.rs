@@ -1,6 +1,7 @@
-//! SCRAM users.
+//! SCRAM users, and the client's own user.
 
 use super::cluster::{ClusterClient, Destination};
+use super::connection::versions_request;
 use super::error::ClientError;
 use common::types::ErrorCode;
 use kafka_protocol::messages::alter_user_scram_credentials_request::{
@@ -10,6 +11,7 @@ use kafka_protocol::messages::describe_user_scram_credentials_request::UserName;
 use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_protocol::protocol::StrBytes;
 use transport::sasl::ScramHash;
+use transport::wire::tagged;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedUser {
@@ -19,6 +21,13 @@ pub struct ListedUser {
 }
 
 impl ClusterClient {
+    /// The principal and the groups by which a broker knows this client. `None` if it does not say, as Kafka.
+    pub async fn own_user(&mut self) -> Result<Option<(String, Vec<String>)>, ClientError> {
+        let request = versions_request().with_unknown_tagged_field(tagged::OWN_USER, Default::default());
+        let fields = self.call(Destination::Any, 3, &request).await?.unknown_tagged_fields;
+        Ok(fields.get(&tagged::OWN_USER).and_then(|user| serde_json::from_slice(user).ok()))
+    }
+
     /// All users with SCRAM credentials, or one of them.
     pub async fn scram_users(&mut self, name: Option<&str>) -> Result<Vec<ListedUser>, ClientError> {
         let user = |name: &str| UserName::default().with_name(StrBytes::from_string(name.to_owned()));

@@ -7,6 +7,7 @@ pub mod backup_catalog;
 pub mod fetch_session;
 pub mod metrics;
 pub mod mirror;
+pub mod private_file;
 pub mod problems;
 pub mod quota;
 pub mod retries;

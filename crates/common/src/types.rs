@@ -12,6 +12,7 @@ mod portable_progress;
 mod share;
 mod share_leases;
 mod share_outcomes;
+mod user_groups;
 
 pub use acl_host::{ACTIVATED_ACL_TAG, AclHost, HostRange, unmatchable_acl};
 pub use config::{BrokerId, configured_pattern, decode_text, whole_match, without_quotes};
@@ -34,6 +35,7 @@ pub use share_outcomes::ShareOutcomes;
 pub use storage::epochs::LeaderEpoch;
 pub use storage::log::Offset;
 pub use storage::time::{Mono, Now, Wall};
+pub use user_groups::{GROUP_PRINCIPAL, UserGroups};
 pub use uuid::Uuid;
 
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,9 @@
 
 use super::layers::{Layers, Overrides};
 use super::listeners::{HostPort, SecurityProtocol};
-use super::security::{KerberosKeys, PeerSecurity, Secret, client_module};
+use super::security::{
+    KerberosKeys, Mechanism, PeerSecurity, Secret, StoreSource, TokenLogin, client_module,
+};
 use super::sources::{self, Providers, Setting};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -15,15 +17,17 @@ const BOOTSTRAP: &str = "bootstrap.servers";
 const JAAS: &str = "sasl.jaas.config";
 const TRUST_STORE: &str = "ssl.truststore.location";
 /// Keys whose values are files.
-const FILES: &[&str] = &["ssl.keystore.location", TRUST_STORE, "schema.registry.ssl.truststore.location"];
+const FILES: &[&str] = &[
+    "ssl.keystore.location",
+    TRUST_STORE,
+    "schema.registry.ssl.truststore.location",
+    TokenLogin::TRUSTED_FILE,
+];
 /// The key of librdkafka for the same file.
 const OTHER_TRUST_STORE: &str = "ssl.ca.location";
 /// Keys of librdkafka, and those of Java clients for the same settings.
-const OF_LIBRDKAFKA: &[(&str, &str)] = &[
-    ("sasl.mechanisms", "sasl.mechanism"),
-    ("sasl.username", "sasl.jaas.config"),
-    ("sasl.password", "sasl.jaas.config"),
-];
+const OF_LIBRDKAFKA: &[(&str, &str)] =
+    &[("sasl.username", "sasl.jaas.config"), ("sasl.password", "sasl.jaas.config")];
 /// The authorities that the system trusts, by distribution.
 const SYSTEM_AUTHORITIES: &[&str] =
     &["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
@@ -74,16 +78,17 @@ impl ClientConfig {
         let mut properties: Overrides =
             settings.into_values().map(|setting| (setting.key, setting.value)).collect();
         for key in FILES {
-            if let Some(file) =
-                properties.get_mut(*key).filter(|file| !file.is_empty() && !file.contains("${"))
+            if let Some(file) = properties
+                .get_mut(*key)
+                .filter(|file| !["", "probe"].contains(&file.trim()) && !file.contains("${"))
             {
                 let absolute = std::path::absolute(file.trim());
                 *file = absolute.map_err(|error| format!("{key}: {error}"))?.to_string_lossy().into();
             }
         }
-        let keytab = relative_keytab(&properties);
+        let in_module = relative_login_file(&properties);
         let provided = properties.iter().find_map(|(key, value)| Some((key.as_str(), relative_path(value)?)));
-        if let Some((key, path)) = provided.or(keytab.as_deref().map(|path| (JAAS, path))) {
+        if let Some((key, path)) = provided.or(in_module.as_deref().map(|path| (JAAS, path))) {
             return Err(format!(
                 "{key}: {path} must be an absolute path, because a context can be used from any directory"
             ));
@@ -106,7 +111,14 @@ impl ClientConfig {
                 "{OTHER_TRUST_STORE} is a librdkafka setting: set {TRUST_STORE}, its Java client equivalent"
             ));
         }
-        let mechanism = value("sasl.mechanism").unwrap_or("GSSAPI");
+        let mechanism = value("sasl.mechanism").or(value("sasl.mechanisms")).unwrap_or("GSSAPI");
+        let has_token = protocol.has_sasl() && mechanism == Mechanism::OauthBearer.name();
+        // The settings of a listener cover the logins of nodes, which use no tokens.
+        let protocol = match (has_token, protocol.has_tls()) {
+            (true, true) => SecurityProtocol::Ssl,
+            (true, false) => SecurityProtocol::Plaintext,
+            (false, _) => protocol,
+        };
         let is_security = |key: &&String| key.starts_with("ssl.") || key.starts_with("sasl.");
         let mut fixed: Overrides =
             properties.keys().filter(is_security).map(|key| (key.clone(), properties[key].clone())).collect();
@@ -133,6 +145,7 @@ impl ClientConfig {
         if let (Some(login), Some(content)) = (&mut security.kerberos, value(Self::KEYTAB)) {
             login.keys = KerberosKeys::KeytabContent(Secret::new(content));
         }
+        security.token = has_token.then(|| TokenLogin::read(properties).map(Box::new)).transpose()?;
         Ok(ClientConfig { bootstrap: ClientConfig::addresses(value(BOOTSTRAP).unwrap_or(""))?, security })
     }
 
@@ -156,12 +169,17 @@ fn relative_path(value: &str) -> Option<&str> {
     })
 }
 
-/// The keytab in `sasl.jaas.config`, if it is used and its path is relative.
-fn relative_keytab(properties: &Overrides) -> Option<String> {
-    match ClientConfig::read(properties).ok()?.security.kerberos?.keys {
-        KerberosKeys::Keytab(path) if !path.starts_with(['/', '$']) => Some(path),
-        _ => None,
-    }
+/// The keytab or the provider's trust store in `sasl.jaas.config`, if it is used and its path is relative.
+fn relative_login_file(properties: &Overrides) -> Option<String> {
+    let security = ClientConfig::read(properties).ok()?.security;
+    let path = match security.kerberos.map(|login| login.keys) {
+        Some(KerberosKeys::Keytab(path)) => path,
+        _ => match &security.token?.client()?.trust_store.as_ref()?.source {
+            StoreSource::File(path) => path.to_string_lossy().into_owned(),
+            _ => return None,
+        },
+    };
+    (!path.starts_with(['/', '$'])).then_some(path)
 }
 
 /// The settings of a file by key. The last one of a key takes effect.
@@ -292,7 +310,7 @@ mod tests {
             (&[("security.protocol", "TLS")][..], "security.protocol"),
             (&[("security.protocol", "SASL_PLAINTEXT")], "sasl.mechanism"),
             (&[("security.protocol", "SASL_PLAINTEXT"), ("sasl.mechanism", "PLAIN")], "sasl.jaas.config"),
-            (&[("security.protocol", "SASL_SSL"), ("sasl.mechanisms", "PLAIN")], "set sasl.mechanism,"),
+            (&[("security.protocol", "SASL_SSL"), ("sasl.mechanisms", "OAUTHBEARER")], TokenLogin::ENDPOINT),
             (
                 &[
                     ("security.protocol", "SASL_SSL"),

@@ -37,6 +37,13 @@ pub fn refusal(
     }
 }
 
+/// Whether the operation is permitted on at least one topic.
+pub fn permits_any_topic(config: &BrokerConfig, image: &MetadataImage, requester: AclRequester<'_>) -> bool {
+    // No topic has this name: it stands for topics without ACLs.
+    refusal(config, image, requester, AclResourceType::Topic, "").is_none()
+        || image.acls.allows_any(AclResourceType::Topic, requester)
+}
+
 /// An ACL in a message.
 pub fn describe(AclBinding { pattern, rule }: &AclBinding) -> String {
     let action = format!("{:?} {:?} on {:?}", rule.permission, rule.operation, pattern.resource);

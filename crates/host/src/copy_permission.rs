@@ -77,7 +77,7 @@ fn check(
         for (operation, topic) in
             source.map(|it| (Operation::Read, it)).into_iter().chain([(Operation::Write, target)])
         {
-            let requester = AclRequester { principal: &principal, host: &host, operation };
+            let requester = AclRequester::alone(&principal, &host, operation);
             if acls::refusal(config, image, requester, AclResourceType::Topic, topic).is_some() {
                 return Err(CopyDenied::Forbidden {
                     principal,

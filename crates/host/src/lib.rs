@@ -9,6 +9,7 @@ pub mod acls;
 mod broker;
 pub mod configs;
 pub mod copy_permission;
+pub mod lasting_work;
 pub mod leader_calls;
 pub mod metadata_wait;
 pub mod private_call;

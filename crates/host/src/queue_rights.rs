@@ -94,7 +94,7 @@ mod tests {
         ];
         for (acls, request, expected) in rows {
             let (operation, kind, name) = crate::testing::request(request);
-            let requester = AclRequester { principal: "User:ann", host: "h", operation };
+            let requester = AclRequester::alone("User:ann", "h", operation);
             let verdict = refusal(&with_authorizer(), &image_with(&QUEUE, acls), requester, kind, name);
             assert_eq!(verdict.is_none(), expected, "{acls:?}: {request}");
         }

@@ -5,8 +5,11 @@
 //! describe them as settings. A mirror asks for them with a tagged field. The functions that separate them from
 //! the settings include the [records of queues](crate::queue_records).
 
+use crate::change::Operation;
+use crate::image::AclRequester;
 use crate::merge::{MergeStep, merge};
 use crate::queue_records;
+use common::types::UserGroups;
 use config::{GroupSetting, Overrides, SCHEDULE_TARGET};
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +27,7 @@ pub const TTL: &str = GroupSetting::SHARE_TTL_MS.name;
 /// The stored form of a principal that a mirror could not learn. Without a type, it is no client's principal.
 const UNKNOWN: &str = "- unknown";
 
-/// The client that changes settings, as ACLs identify it.
+/// A user as the cluster stores it, for work that outlives its login. It has no groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigRequester {
     pub principal: String,
@@ -32,7 +35,38 @@ pub struct ConfigRequester {
     pub host: String,
 }
 
+/// A user who has just sent a request, with the groups of its token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PresentUser {
+    pub principal: String,
+    /// The IP address as text.
+    pub host: String,
+    /// The last field, because 0.8.0 sends none, and ignores it.
+    #[serde(default)]
+    pub groups: UserGroups,
+}
+
+impl PresentUser {
+    pub fn asking(&self, operation: Operation) -> AclRequester<'_> {
+        AclRequester { principal: &self.principal, groups: &self.groups, host: &self.host, operation }
+    }
+
+    pub fn alone(&self) -> ConfigRequester {
+        ConfigRequester { principal: self.principal.clone(), host: self.host.clone() }
+    }
+}
+
+impl From<ConfigRequester> for PresentUser {
+    fn from(ConfigRequester { principal, host }: ConfigRequester) -> PresentUser {
+        PresentUser { principal, host, groups: UserGroups::default() }
+    }
+}
+
 impl ConfigRequester {
+    pub fn asking(&self, operation: Operation) -> AclRequester<'_> {
+        AclRequester::alone(&self.principal, &self.host, operation)
+    }
+
     /// The host comes first, because only the principal can contain spaces.
     fn encode(&self) -> String {
         format!("{} {}", self.host, self.principal)
@@ -146,7 +180,7 @@ pub(crate) fn mirrored_principals(
 pub(crate) fn with_principals(
     stored: &Overrides,
     mut values: Overrides,
-    requester: Option<&ConfigRequester>,
+    requester: Option<&PresentUser>,
     is_set: impl Fn(&str) -> bool,
 ) -> Overrides {
     let records = stored.iter().filter(|(key, _)| queue_records::is_record(key));
@@ -154,7 +188,7 @@ pub(crate) fn with_principals(
     if copy_target(&values).is_none() {
         return values;
     }
-    let requester = requester.map(ConfigRequester::encode);
+    let requester = requester.map(|user| user.alone().encode());
     let kept = |key: &str| stored.get(key).cloned();
     let principals = if TARGET_KEYS.iter().any(|key| is_set(key) || stored.get(*key) != values.get(*key)) {
         [requester, None]

@@ -5,8 +5,14 @@ use crate::{MetadataEntry, MetadataImage};
 use common::mirror::MirrorSource;
 use config::ClientConfig;
 
-/// The client settings with a password, a private key or a keytab.
-const SECRET_KEYS: [&str; 3] = ["sasl.jaas.config", "ssl.keystore.key", ClientConfig::KEYTAB];
+/// The client settings with a password, a client secret, a private key or a keytab.
+const SECRET_KEYS: [&str; 5] = [
+    "sasl.jaas.config",
+    "sasl.oauthbearer.client.credentials.client.secret",
+    "sasl.oauthbearer.client.secret",
+    "ssl.keystore.key",
+    ClientConfig::KEYTAB,
+];
 
 /// Whether `new` lacks a secret of `old`.
 pub(crate) fn drops_secret(old: &MetadataImage, new: &MetadataImage) -> bool {
@@ -71,6 +77,14 @@ mod tests {
             machine.apply(at(predecessor + 1), &entry(predecessor, *settings));
         }
         machine
+    }
+
+    #[test]
+    fn every_setting_of_a_mirror_that_is_named_as_a_secret_is_erased() {
+        for key in MirrorSource::KEYS.iter().filter(|key| key.contains("secret") || key.contains("password"))
+        {
+            assert!(machine_after(&[Some(&[(key, "1")]), None]).has_dropped_secret(), "{key}");
+        }
     }
 
     #[test]

@@ -6,31 +6,31 @@ use super::discard::ForkedTopic;
 use super::error::MAX_NAME_BYTES;
 use super::failback::{SourceCopies, read_copies};
 use super::groups::GROUPS_PER_SLICE;
-use super::selection::note_unmatched;
+use super::selection::{PLAN_TIMEOUT, note_unmatched};
 use super::supervisor::SyncFindings;
-use super::topics::{SourceTopics, read_settings};
+use super::topics::{SourceTopics, TOPIC_OPERATIONS, read_settings};
 use super::{Mirror, MirrorError, MirrorResult, Patterns, item_error, source_error};
 use client::{ClusterClient, OffsetAt};
 use common::mirror::*;
 use common::types::{BrokerId, ErrorCode};
-use metadata::change::MirrorDefinition;
-use metadata::controller::MirrorEdit;
-use metadata::principals::ConfigRequester;
+use host::lasting_work::{check_alone, check_denials};
+use metadata::change::{AclResourceType, MirrorDefinition, Operation};
+use metadata::controller::{CLUSTER_NAME, MirrorEdit};
+use metadata::principals::PresentUser;
 use schema::registry::SCHEMAS_TOPIC;
+use tokio::time::timeout;
 
 impl Mirror {
     pub(super) async fn create(
         &self,
         creation: MirrorCreation,
-        owner: ConfigRequester,
+        user: PresentUser,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
         let MirrorCreation { source, options, is_failback, confirmed } = creation;
         self.check_name(is_failback).and(self.check_options(&options))?;
-        let (mut client, mut findings) = (
-            ClusterClient::connect(&source.config().map_err(MirrorError::Invalid)?).await?,
-            SyncFindings::default(),
-        );
+        let (mut client, mut findings) =
+            (ClusterClient::connect(&self.client_config(&source)?).await?, SyncFindings::default());
         let all = client.source_topics(None).await?;
         self.check_is_other_cluster(&client)?;
         if self.services.broker.config.is_open_to_network() && has_acls(&mut client).await? {
@@ -38,7 +38,9 @@ impl Mirror {
         }
         let copies = read_copies(&mut client, is_failback).await?;
         let topics = self.select_at_source(&all, &options, is_failback.then_some(&copies), &mut findings)?;
-        survey(&mut client, &self.image(), &topics, &options, &mut findings).await?;
+        let groups = survey(&mut client, &self.image(), &topics, &options, &mut findings).await?;
+        self.check_owner(&user, topics.keys(), &groups)?;
+        let owner = user.alone();
         let forked = self.find_forked(&topics, copies, &owner, is_failback, &mut findings);
         let scope = self.plan(&mut client, topics, &options, &forked, &mut findings, report).await?;
         (report.notes, report.errors) = (findings.notes(), findings.errors());
@@ -72,6 +74,46 @@ impl Mirror {
                 .map(|why| format!("the mirror was created, and keeps trying to add {why}")),
         );
         Ok(())
+    }
+
+    /// A mirror acts as its owner without groups, so a user with groups needs these checks to become the owner.
+    fn check_owner<'a>(
+        &self,
+        user: &PresentUser,
+        topics: impl Iterator<Item = &'a String>,
+        groups: &[String],
+    ) -> MirrorResult<()> {
+        let (config, image) = (&self.services.broker.config, self.image());
+        let check = |operation, kind, name: &str| check_alone(config, &image, user, (operation, kind, name));
+        check(Operation::Alter, AclResourceType::Cluster, CLUSTER_NAME)?;
+        for topic in topics {
+            TOPIC_OPERATIONS.iter().try_for_each(|it| check(*it, AclResourceType::Topic, topic))?;
+        }
+        groups.iter().try_for_each(|group| check(Operation::Read, AclResourceType::Group, group))?;
+        Ok(check_denials(config, &image, user, |_, _| true)?)
+    }
+
+    /// For a change of the options, whose user becomes the owner. A source that hangs does not prevent it.
+    pub(super) async fn check_new_owner(
+        &self,
+        user: &PresentUser,
+        options: &MirrorOptions,
+    ) -> MirrorResult<()> {
+        if user.groups.is_empty() {
+            return Ok(());
+        }
+        let (image, findings) = (self.image(), &mut SyncFindings::default());
+        let select = async {
+            let mut source = self.connect(None).await?;
+            let topics =
+                self.select_at_source(&source.source_topics(None).await?, options, None, findings)?;
+            let groups = survey(&mut source, &image, &topics, options, findings).await?;
+            MirrorResult::Ok((topics, groups))
+        };
+        let (selected, groups) =
+            timeout(PLAN_TIMEOUT, select).await.ok().and_then(Result::ok).unwrap_or_default();
+        let mirrored = image.topics.mirrored_by(&self.name);
+        self.check_owner(user, mirrored.iter().map(|(topic, _)| &topic.name).chain(selected.keys()), &groups)
     }
 
     /// A failback may be repeated after an interruption.
@@ -174,25 +216,27 @@ impl Mirror {
     }
 }
 
-/// Checks the permissions at the source, and lists the groups that follow.
+/// Checks the permissions at the source, and returns the groups that follow.
 async fn survey(
     source: &mut ClusterClient,
     image: &metadata::MetadataImage,
     topics: &SourceTopics,
     options: &MirrorOptions,
     findings: &mut SyncFindings,
-) -> MirrorResult<()> {
+) -> MirrorResult<Vec<String>> {
     for (name, _) in topics.iter().filter(|(_, topic)| !topic.may_read) {
         findings.topic_failed(name, source_error(ErrorCode::TopicAuthorizationFailed, "Read").to_string());
     }
     read_settings(source, image, topics, findings).await?;
     let groups = source.groups_matching(&options.groups.matcher()?).await?;
+    let mut following = vec![];
     for some in groups.chunks(GROUPS_PER_SLICE) {
         for group in source.read_groups(some.to_vec(), false).await? {
             match &group.offsets {
                 Ok(offsets) if !offsets.keys().any(|(name, _)| topics.contains_key(name)) => {}
                 Ok(_) => {
-                    findings.note("the offsets of these groups will be mirrored".into(), &group.listed.group)
+                    findings.note("the offsets of these groups will be mirrored".into(), &group.listed.group);
+                    following.push(group.listed.group.clone());
                 }
                 Err(error) => findings.group_failed(&group.listed.group, item_error(error, "Describe")),
             }
@@ -209,5 +253,5 @@ async fn survey(
     if options.copies_acls {
         read_acls(source).await?;
     }
-    Ok(())
+    Ok(following)
 }

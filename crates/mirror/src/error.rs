@@ -53,6 +53,8 @@ pub(crate) enum MirrorError {
     Rejected(ApiError),
     #[error("{principal} lacks the {operation:?} permission on {kind:?}:{name} in this cluster")]
     Forbidden { principal: String, operation: Operation, kind: AclResourceType, name: String },
+    #[error(transparent)]
+    LastingWork(#[from] host::lasting_work::LastingWorkError),
     #[error("{0} was deleted")]
     Deleted(String),
     #[error("{0} is offline")]

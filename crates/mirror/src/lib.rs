@@ -67,7 +67,7 @@ use error::{MirrorError, MirrorResult, Patterns, item_error, source_error};
 use link::check_cluster;
 
 use common::mirror::MirrorSource;
-use common::types::{ErrorCode, TopicPartition, Uuid};
+use common::types::{ErrorCode, TopicPartition, UserGroups, Uuid};
 use futures_util::future::BoxFuture;
 use host::LocalBroker;
 use host::acls::{RecentDenials, absent_client, log_refusal, refusal};
@@ -267,10 +267,20 @@ impl Mirror {
         kind: AclResourceType,
         name: &str,
     ) -> MirrorResult<()> {
+        self.authorize_member(user, UserGroups::none(), operations, (kind, name))
+    }
+
+    fn authorize_member(
+        &self,
+        user: &ConfigRequester,
+        groups: &UserGroups,
+        operations: &[Operation],
+        (kind, name): (AclResourceType, &str),
+    ) -> MirrorResult<()> {
         let (ConfigRequester { principal, host }, image) = (user, self.image());
         let on_cluster = (Operation::Alter, AclResourceType::Cluster, CLUSTER_NAME);
         for (operation, kind, name) in operations.iter().map(|it| (*it, kind, name)).chain([on_cluster]) {
-            let requester = AclRequester { principal, host, operation };
+            let requester = AclRequester { principal, groups, host, operation };
             if let Some(verdict) = refusal(&self.services.broker.config, &image, requester, kind, name) {
                 let why = MirrorError::Forbidden {
                     principal: principal.clone(),

@@ -34,8 +34,7 @@ impl Mirror {
         definition: &MirrorDefinition,
         settings: &MirrorSource,
     ) -> MirrorResult<ClusterClient> {
-        let ClientConfig { bootstrap: mut addresses, security } =
-            settings.config().map_err(MirrorError::Invalid)?;
+        let ClientConfig { bootstrap: mut addresses, security } = self.client_config(settings)?;
         if settings.bootstrap() == definition.source.bootstrap() {
             extend_distinct(&mut addresses, self.known_brokers(definition));
         }
@@ -47,6 +46,11 @@ impl Mirror {
             }
         });
         first_success(Vec::from_iter(attempts)).await.map_err(main_cause)
+    }
+
+    pub(super) fn client_config(&self, settings: &MirrorSource) -> MirrorResult<ClientConfig> {
+        let allowed = &self.services.broker.config.security.mirror_token_urls;
+        settings.check_token_url(allowed).and_then(|()| settings.config()).map_err(MirrorError::Invalid)
     }
 
     /// Stores the source's brokers, so that the mirror finds them after a restart.

@@ -9,13 +9,13 @@ use client::{ClusterClient, SourceTopic};
 use common::mirror::*;
 use metadata::change::{AclResourceType, Operation};
 use metadata::controller::MirrorEdit;
-use metadata::principals::ConfigRequester;
+use metadata::principals::PresentUser;
 
 impl Mirror {
     pub(super) async fn rejoin(
         &self,
         request: MirrorRejoin,
-        user: &ConfigRequester,
+        user: &PresentUser,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
         let (definition, chosen, image) = (self.definition()?, chosen_topics(&request.topics)?, self.image());
@@ -69,7 +69,7 @@ impl Mirror {
         source: &mut ClusterClient,
         all: &SourceTopics,
         chosen: &NameMatcher,
-        user: &ConfigRequester,
+        user: &PresentUser,
         findings: &mut SyncFindings,
     ) -> Vec<ForkedTopic> {
         let copies = source.mirror(&MirrorRequest::Describe).await.unwrap_or_default().topics;
@@ -80,7 +80,8 @@ impl Mirror {
                 continue;
             }
             let copy = copies.iter().map(|copy| &copy.link).find(|copy| copy.source_topic == local.id);
-            let denial = self.authorize(user, &operations, AclResourceType::Topic, &local.name).err();
+            let resource = (AclResourceType::Topic, local.name.as_str());
+            let denial = self.authorize_member(&user.alone(), &user.groups, &operations, resource).err();
             let obstacle = obstacle(link, local.partition_count(), all.get(&local.name), copy);
             match denial.map(|error| error.to_string()).or(obstacle.map(String::from)) {
                 None => {

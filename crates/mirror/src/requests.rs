@@ -10,7 +10,7 @@ use common::problems::abridged;
 use futures_util::future::BoxFuture;
 use metadata::controller::MirrorEdit;
 use metadata::image::TopicImage;
-use metadata::principals::ConfigRequester;
+use metadata::principals::PresentUser;
 use std::sync::Arc;
 
 const MIN_THROTTLE: u64 = 1024;
@@ -20,7 +20,7 @@ pub(super) const UNDONE_RETURN: &str = "an interrupted failback or rejoin is und
 pub fn serve(
     services: &Arc<MirrorServices>,
     request: MirrorRequest,
-    user: ConfigRequester,
+    user: PresentUser,
 ) -> BoxFuture<'_, MirrorReport> {
     Box::pin(async move {
         let (image, mut report) = (services.broker.metadata.image(), MirrorReport::default());
@@ -64,7 +64,7 @@ impl Mirror {
     async fn change(
         &self,
         request: MirrorChangeRequest,
-        user: ConfigRequester,
+        user: PresentUser,
         report: &mut MirrorReport,
     ) -> MirrorResult<()> {
         match request {
@@ -76,7 +76,10 @@ impl Mirror {
             MirrorChangeRequest::Set { source, options } => self.set(source, options, user).await,
             MirrorChangeRequest::Pause => self.check_running()?.redefine(|it| it.is_paused = true).await,
             MirrorChangeRequest::Resume => self.resume(report).await,
-            MirrorChangeRequest::PlanSet(options) => self.plan_set(&options, report).await,
+            MirrorChangeRequest::PlanSet(options) => {
+                self.check_new_owner(&user, &options).await?;
+                self.plan_set(&options, report).await
+            }
             MirrorChangeRequest::Rejoin(rejoin) => self.rejoin(rejoin, &user, report).await,
             MirrorChangeRequest::Delete => {
                 let old = Some(Box::new((*self.definition()?).clone()));
@@ -147,10 +150,11 @@ impl Mirror {
         &self,
         source: Option<MirrorSource>,
         options: MirrorOptions,
-        user: ConfigRequester,
+        user: PresentUser,
     ) -> MirrorResult<()> {
         let definition = self.definition()?;
         self.check_options(&options)?;
+        self.check_new_owner(&user, &options).await?;
         let source = source.unwrap_or_else(|| definition.source.clone());
         let mut connected = None;
         if source != definition.source || options.copies_acls && !definition.options.copies_acls {
@@ -159,7 +163,7 @@ impl Mirror {
                 read_acls(client).await?;
             }
         }
-        self.redefine(|it| (it.source, it.options, it.owner) = (source, options, user)).await?;
+        self.redefine(|it| (it.source, it.options, it.owner) = (source, options, user.alone())).await?;
         match connected {
             Some(client) => self.remember_brokers(&client).await,
             None => Ok(()),

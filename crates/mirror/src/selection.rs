@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// `set` must stay usable while the source hangs.
-const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const PLAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Mirror {
     /// Returns the source's topics that this mirror is copying, and the differences for all others.

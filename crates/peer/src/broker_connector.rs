@@ -1,7 +1,7 @@
 //! Connections to other brokers, by broker id.
 
 use super::addressee::{Addressee, Addressees};
-use super::console_user::{ConsoleUser, introduce};
+use super::console_user::introduce;
 use super::fetch_connection::FetchConnection;
 use super::peer_client::{PeerClient, PeerUnreachable};
 use common::types::BrokerId;
@@ -67,7 +67,11 @@ impl BrokerConnector {
     }
 
     /// A new connection on which a broker serves the requests of a user of the console.
-    pub async fn dial_for(&self, to: BrokerId, user: &ConsoleUser) -> io::Result<Dialed> {
+    pub async fn dial_for(
+        &self,
+        to: BrokerId,
+        user: &metadata::principals::PresentUser,
+    ) -> io::Result<Dialed> {
         let address = self.address(to).ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         let mut dialed = self.dialer.dial(&address).await?;
         introduce(&mut dialed.stream, user, &self.addressee(to), &address).await?;

@@ -15,7 +15,7 @@ use super::service::reply;
 use super::{ACT_FOR_USER, VERSION};
 use bytes::Bytes;
 use config::HostPort;
-use serde::{Deserialize, Serialize};
+use metadata::principals::PresentUser;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use transport::tls::Stream;
@@ -28,18 +28,10 @@ const ACCEPTED: [u8; 4 + RESPONSE_HEADER] = [0, 0, 0, RESPONSE_HEADER as u8, 0, 
 /// Bytes of the longest response, which is the refusal of another node.
 const MAX_RESPONSE: usize = 256;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ConsoleUser {
-    /// Such as `User:alice`.
-    pub principal: String,
-    /// The IP address of the browser.
-    pub host: String,
-}
-
 /// Asks the broker at the other end to serve the next requests as those of the user.
 pub(super) async fn introduce(
     stream: &mut Stream,
-    user: &ConsoleUser,
+    user: &PresentUser,
     to: &Addressee,
     address: &HostPort,
 ) -> io::Result<()> {
@@ -54,9 +46,10 @@ pub(super) async fn introduce(
 
 /// Serves the request of a client that has the right to act as a broker.
 pub fn serve_console_user(client: &ClientInfo, request: &RequestFrame) -> Outgoing {
-    let accepted = decode(&request.body)
+    // 0.8.0 sends no groups. A zero is an empty list.
+    let accepted = decode(&[&request.body[..], &[0]].concat())
         .filter(|_| request.header.version == VERSION)
-        .is_some_and(|ConsoleUser { principal, host }| client.act_for(&principal, host));
+        .is_some_and(|PresentUser { principal, groups, host }| client.act_for(&principal, groups, host));
     reply(request.header.correlation_id, accepted.then(Bytes::new))
 }
 
@@ -69,11 +62,15 @@ mod tests {
     use tokio::time::Instant;
     use transport::wire::ResponseChunk;
 
-    fn user(principal: &str) -> ConsoleUser {
-        ConsoleUser { principal: principal.into(), host: "10.0.0.1".into() }
+    fn user(principal: &str) -> PresentUser {
+        PresentUser {
+            principal: principal.into(),
+            host: "10.0.0.1".into(),
+            groups: vec!["hr".to_owned()].into(),
+        }
     }
 
-    fn serve(client: &ClientInfo, user: &ConsoleUser) -> Option<Bytes> {
+    fn serve(client: &ClientInfo, user: &impl serde::Serialize) -> Option<Bytes> {
         let request = frame(ACT_FOR_USER, VERSION, FIRST, &encode(user)).slice(4..);
         match serve_console_user(client, &RequestFrame::read(request, Instant::now()).unwrap()) {
             Outgoing::Now(response) => match &response.0[..] {
@@ -91,7 +88,13 @@ mod tests {
         assert_eq!(serve(&client, &user("User:alice")).as_deref(), Some(&ACCEPTED[..]));
         assert_eq!((&*client.principal(), client.host()), ("User:alice", "10.0.0.1"));
         assert_eq!(serve(&client, &user("User:admin")), None);
-        assert_eq!(&*client.principal(), "User:alice");
+        assert_eq!(client.user(), ("User:alice".into(), user("").groups));
+    }
+
+    #[test]
+    fn a_user_of_the_previous_release_has_no_groups() {
+        let client = ClientInfo::new(1, (Ipv4Addr::LOCALHOST, 1).into(), "BROKERS".into());
+        assert!(serve(&client, &("User:alice", "10.0.0.1")).is_some() && client.user().1.is_empty());
     }
 
     #[tokio::test]

@@ -135,7 +135,9 @@ fn requests_and_responses_keep_their_bytes() {
     pin_response("found_cluster.yes", PledgeResponse::Yes);
     pin_response("found_cluster.no", PledgeResponse::No);
     pin_response("found_cluster.to", PledgeResponse::To(voter));
-    let user = ConsoleUser { principal: "User:alice".into(), host: "10.0.0.1".into() };
+    // Its groups follow.
+    let user =
+        metadata::principals::ConfigRequester { principal: "User:alice".into(), host: "10.0.0.1".into() };
     pin_request("act_for_user", ACT_FOR_USER, user);
     pin_body(&private_message("response.act_for_user")[RESPONSE_HEADER..], ());
 }

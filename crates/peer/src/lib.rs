@@ -11,7 +11,7 @@
 //! | 20006 | `PLEDGE` | `PledgeRequest` | ask a voter for its pledge to join a new cluster |
 //! | 20007 | `SHARE_STATE` | `ShareStateRequest` | read and write the progress of groups, from broker to broker |
 //! | 20008 | `REPLICA_STREAM` | `StreamRequest` | receive records as a follower, and acknowledge them |
-//! | 20009 | `ACT_FOR_USER` | `ConsoleUser` | send the next requests of the connection for a user of the console |
+//! | 20009 | `ACT_FOR_USER` | `PresentUser` | send the next requests of the connection for a user of the console |
 //! | 20010 | `RAFT_AND_HEARTBEAT` | late brokers, and a message of `raft` | as `RAFT`; the response is also a heartbeat |
 //! | 20011 | `SHARE_TURNS` | a share group and a member | apply priorities to topics with different leaders |
 //! | 20012 | `REPAIR_READ` | `RepairRequest` | read records that are damaged in another replica |
@@ -74,7 +74,7 @@ mod share_turns;
 pub use auto_join::{has_settled_vote, keep_vote};
 pub use bootstrap::{Bootstrap, BootstrapError, Pledge};
 pub use broker_connector::BrokerConnector;
-pub use console_user::{ConsoleUser, serve_console_user};
+pub use console_user::serve_console_user;
 pub use failure_detector::{FailureDetector, PeerEvent, replace_silent_leaders};
 pub use feature_levels::{report_higher_levels, take_snapshot_of_lower_levels};
 pub use fetch_connection::{FetchConnection, OnProgress};

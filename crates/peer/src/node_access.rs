@@ -19,7 +19,7 @@ use super::message::{DescribeNodeRequest, HeartbeatRequest, JoinQuorumRequest, d
 use super::{DESCRIBE_NODE, HEARTBEAT, JOIN_QUORUM};
 use bytes::Bytes;
 use common::metrics::RepeatedWarning;
-use common::types::{BrokerId, Mono};
+use common::types::{BrokerId, Mono, UserGroups};
 use introduction::KnownVoters;
 use raft::{PeerMember, QuorumStatus};
 use serde::{Deserialize, Serialize};
@@ -41,8 +41,8 @@ const MAX_REFUSALS: usize = 256;
 /// Begins the body of a refusal. It is no valid varint, so that no release takes it for another response.
 const REFUSAL_MARK: [u8; 6] = [0xff; 6];
 
-/// Whether a principal may act as a node now, from this IP address.
-pub type NodePermission = Box<dyn Fn(&str, &str) -> bool + Send + Sync>;
+/// Whether a principal with these groups may act as a node now, from this IP address.
+pub type NodePermission = Box<dyn Fn(&str, &UserGroups, &str) -> bool + Send + Sync>;
 
 /// A peer as ACLs see it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -144,11 +144,14 @@ impl NodeAccess {
 
     /// Whether the peer has the permission.
     pub(super) fn permits(&self, peer: &ClientInfo) -> bool {
-        self.0.authorizer.get().is_none_or(|it| (it.permits)(&peer.principal(), peer.host()))
+        self.0.authorizer.get().is_none_or(|it| {
+            let (principal, groups) = peer.user();
+            (it.permits)(&principal, &groups, peer.host())
+        })
     }
 
     fn permits_principal(&self, PeerPrincipal { principal, host }: &PeerPrincipal) -> bool {
-        self.0.authorizer.get().is_none_or(|it| (it.permits)(principal, host))
+        self.0.authorizer.get().is_none_or(|it| (it.permits)(principal, UserGroups::none(), host))
     }
 
     /// Whether the peer has the permission, or is a voter.

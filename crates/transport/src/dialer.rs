@@ -1,7 +1,8 @@
 //! Opens connections to other nodes, with TLS and a login if their listeners need them.
 
 use super::resolver::RESOLVER;
-use crate::sasl::{ClientExchange, KerberosClient, KerberosError};
+use crate::oauth::TokenClient;
+use crate::sasl::{ClientExchange, EXPIRED_LIFETIME, KerberosClient, KerberosError, bearer_message};
 use crate::tls::{ChainExpiry, ClientTls, InvalidSecurity, RenewalRefusal, Stream, TlsError, is_alert};
 use crate::wire::sasl_login::{self, LoginAnswer};
 use crate::wrong_addresses::WrongAddresses;
@@ -13,7 +14,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The largest response during a login, in bytes.
 const MAX_LOGIN_RESPONSE: usize = 64 << 10;
@@ -25,6 +26,10 @@ const USED_LIFETIME: f64 = 0.85;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pauses, in milliseconds, while a broker fetches the key that has signed a token.
+const KEY_WAITS: [u64; 6] = [50, 150, 300, 500, 1000, 1500];
+/// Brokers refuse two logins on one connection within a second.
+const MIN_LOGIN_INTERVAL: Duration = Duration::from_millis(1100);
 
 /// Opens connections to the listeners of one name. Clones share the TLS and SASL state, which can change.
 #[derive(Clone, Debug, Default)]
@@ -45,7 +50,15 @@ struct ClientSecurity {
 enum DialerLogin {
     Password(Arc<ClientExchange>),
     Kerberos(Arc<KerberosClient>),
+    Token(Arc<TokenClient>),
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "it has closed the connection after receiving the token, as a node does until it has the provider's public \
+     keys: check its log, and sasl.oauthbearer.jwks.endpoint.url"
+)]
+struct KeysUnknown;
 
 /// The dialers of a node.
 #[derive(Clone, Debug, Default)]
@@ -69,6 +82,21 @@ impl RemoteKind {
             RemoteKind::Node => timeout(limit, step).await.map_err(|_| io::ErrorKind::TimedOut)?,
             RemoteKind::AnyBroker => step.await,
         }
+    }
+
+    /// Returns [`Dialed::expires`].
+    async fn log_in(
+        self,
+        stream: &mut Stream,
+        login: &DialerLogin,
+        host: &str,
+    ) -> io::Result<Option<Instant>> {
+        let lifetime = self.step(LOGIN_TIMEOUT, Box::pin(log_in(stream, login, host, self))).await?;
+        let until_renewal = match login {
+            DialerLogin::Token(client) => client.time_to_renewal().max(MIN_LOGIN_INTERVAL),
+            DialerLogin::Password(_) | DialerLogin::Kerberos(_) => Duration::MAX,
+        };
+        Ok(lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(USED_LIFETIME).min(until_renewal)))
     }
 }
 
@@ -123,9 +151,10 @@ impl Dialers {
 impl Dialer {
     pub fn new(settings: &PeerSecurity) -> Result<Dialer, InvalidSecurity> {
         let tls = settings.tls.as_ref().map(ClientTls::new).transpose()?;
-        let login = match &settings.kerberos {
-            Some(kerberos) => Some(DialerLogin::Kerberos(KerberosClient::shared(kerberos)?)),
-            None => settings
+        let login = match (&settings.kerberos, &settings.token) {
+            (Some(kerberos), _) => Some(DialerLogin::Kerberos(KerberosClient::shared(kerberos)?)),
+            (None, Some(token)) => Some(DialerLogin::Token(TokenClient::shared(token))),
+            (None, None) => settings
                 .login
                 .clone()
                 .map(|login| DialerLogin::Password(Arc::new(ClientExchange::new(login)))),
@@ -185,7 +214,32 @@ impl Dialer {
 
     /// Connects to a broker that need not be Drave, and logs in with versions that it supports.
     pub async fn dial_any_broker(&self, address: &HostPort) -> io::Result<Dialed> {
-        self.open(address, RemoteKind::AnyBroker).await
+        let mut waits = KEY_WAITS.into_iter();
+        loop {
+            let opened = self.open(address, RemoteKind::AnyBroker).await;
+            let cause = opened.as_ref().err().and_then(io::Error::get_ref);
+            match waits.next().filter(|_| cause.is_some_and(|cause| cause.is::<KeysUnknown>())) {
+                Some(ms) => sleep(Duration::from_millis(ms)).await,
+                None => return opened,
+            }
+        }
+    }
+
+    /// Waits for the identity provider if the next login needs that, so that the time does not count against a broker.
+    pub async fn prepare_login(&self) -> io::Result<()> {
+        if let Some(DialerLogin::Token(client)) =
+            self.security.load_full().and_then(|security| security.login.clone())
+        {
+            client.token().await?;
+        }
+        Ok(())
+    }
+
+    /// Renews the login of an idle connection (KIP-368), which keeps its sessions. Returns the new [`Dialed::expires`].
+    pub async fn log_in_again(&self, stream: &mut Stream, host: &str) -> io::Result<Option<Instant>> {
+        let login = self.security.load_full().and_then(|security| security.login.clone());
+        // A broker that limits logins has the versions of a node.
+        RemoteKind::Node.log_in(stream, &login.ok_or(io::ErrorKind::Unsupported)?, host).await
     }
 
     async fn open(&self, address: &HostPort, remote: RemoteKind) -> io::Result<Dialed> {
@@ -201,15 +255,10 @@ impl Dialer {
                 remote.step(HANDSHAKE_TIMEOUT, Box::pin(handshake)).await?
             }
         };
-        let lifetime = match login {
+        let expires = match login {
             None => None,
-            Some(login) => {
-                remote
-                    .step(LOGIN_TIMEOUT, Box::pin(log_in(&mut stream, login, &address.host, remote)))
-                    .await?
-            }
+            Some(login) => remote.log_in(&mut stream, login, &address.host).await?,
         };
-        let expires = lifetime.map(|lifetime| Instant::now() + lifetime.mul_f64(USED_LIFETIME));
         Ok(Dialed { stream, expires })
     }
 }
@@ -250,6 +299,7 @@ async fn log_in(
     let last = match login {
         DialerLogin::Password(exchange) => by_password(stream, exchange, version).await?,
         DialerLogin::Kerberos(client) => Box::pin(by_kerberos(stream, client, host, version)).await?,
+        DialerLogin::Token(client) => Box::pin(by_token(stream, client, version)).await?,
     };
     Ok(last.lifetime)
 }
@@ -265,6 +315,29 @@ async fn by_password(
         received = send_token(stream, token, version).await?;
     }
     Ok(received)
+}
+
+async fn by_token(stream: &mut Stream, client: &Arc<TokenClient>, version: i16) -> io::Result<LoginAnswer> {
+    let message = bearer_message(&client.token().await?, &client.login.extensions);
+    choose(stream, Mechanism::OauthBearer).await?;
+    let answer = send_token(stream, message, version).await.map_err(|error| match error.kind() {
+        io::ErrorKind::UnexpectedEof => io::Error::new(io::ErrorKind::NetworkDown, KeysUnknown),
+        _ => error,
+    })?;
+    if answer.lifetime == Some(EXPIRED_LIFETIME) {
+        client.note_refusal();
+        return Err(io::Error::other("the token has just expired according to the broker's clock"));
+    }
+    if answer.token.is_empty() {
+        return Ok(answer);
+    }
+    client.note_refusal();
+    // The broker counts the failure once the client has confirmed it (RFC 7628, 3.2.3).
+    let _ = send_token(stream, vec![1], version).await;
+    let refusal: serde_json::Value = serde_json::from_slice(&answer.token).unwrap_or_default();
+    let why =
+        refusal["error_description"].as_str().unwrap_or("its log has the reason, such as another audience");
+    Err(io::Error::other(format!("the broker refused the token: {why}")))
 }
 
 async fn by_kerberos(

@@ -2,8 +2,10 @@
 
 use super::ignored::{log_ignored, without_effect};
 use super::share_order::changeable;
-use super::{BROKER_LOGGER, Refused, authorize, authorize_target, loggers, requester, resource, type_code};
-use crate::api::authorizer::Resource;
+use super::{
+    BROKER_LOGGER, Refused, authorize, authorize_target, loggers, refused_work, resource, type_code,
+};
+use crate::api::authorizer::{Resource, present_user};
 use crate::api::context::{Context, Node};
 use crate::api::queues::share_dead_letters;
 use crate::api::reply::message;
@@ -11,14 +13,16 @@ use crate::api::{Api, ApiReply, Handled};
 use crate::services::cordon;
 use common::types::ErrorCode;
 use config::{Overrides, SHARE_ORDER, validate_dynamic};
+use host::acls::refusal;
 use host::configs::overrides;
+use host::lasting_work::check_reads_alone;
 use kafka_protocol::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest,
     IncrementalAlterConfigsResponse, alter_configs_response, incremental_alter_configs_request,
     incremental_alter_configs_response,
 };
 use kafka_protocol::protocol::StrBytes;
-use metadata::change::Operation;
+use metadata::change::{AclResourceType, Operation};
 use metadata::controller::{
     AlterConfigs, ConfigOperation, ItemResult, KeyChange, ReplaceConfigs, ResourceChanges, ResourceValues,
 };
@@ -85,8 +89,11 @@ impl Api<Node> for IncrementalAlterConfigsRequest {
                 let set = changed.changes.iter().filter(|change| change.operation != ConfigOperation::Delete);
                 without_effect(&changed.resource, set.map(|change| &change.key))
             }));
-        let command =
-            AlterConfigs { resources, validate_only: self.validate_only, requester: Some(requester(&cx)) };
+        let command = AlterConfigs {
+            resources,
+            validate_only: self.validate_only,
+            requester: Some(present_user(&cx.peer)),
+        };
         let outcomes = outcomes(known, cx.node.metadata.submit(command).await);
         let is_accepted = outcomes.iter().any(|row| is_own(&cx, row) && row.refused.is_none());
         if let Some(own) = own.filter(|_| is_accepted && !self.validate_only) {
@@ -229,12 +236,26 @@ fn authorize_dead_letters<'a>(
         let denied = |code| (code, "this change requires the Read permission on the group's queues".into());
         cx.authorize(Operation::Read, Resource::Topic(&owner.queue)).map_err(denied)?;
     }
+    let letters = Resource::Topic(topic);
+    // The group may read any topic, whose records the broker then copies as this user alone.
+    let user = present_user(&cx.peer);
+    if refusal(&cx.node.config, &image, user.alone().asking(Operation::Write), letters.kind(), topic)
+        .is_none()
+    {
+        let is_read = |kind, operation| (kind, operation) == (AclResourceType::Topic, Operation::Read);
+        cx.check_group_denials((Operation::Write, letters), is_read).map_err(refused_work)?;
+    }
     if owners.iter().any(|owner| !owner.is_adopted) {
         return Ok(());
     }
     let denied =
         |code| (code, format!("this change requires the Write permission on dead-letter topic {topic:.249}"));
-    cx.authorize(Operation::Write, Resource::Topic(topic)).map(drop).map_err(denied)
+    cx.authorize(Operation::Write, letters).map_err(denied)?;
+    check_reads_alone(&cx.node.config, &image, &user).map_err(refused_work)?;
+    for owner in &owners {
+        cx.authorize_alone(Operation::Read, Resource::Topic(&owner.queue)).map_err(refused_work)?;
+    }
+    cx.authorize_alone(Operation::Write, letters).map_err(refused_work)
 }
 
 /// The dynamic values of this broker after the request, if it changes the security of a listener. Refuses values with
@@ -330,8 +351,11 @@ impl Api<Node> for AlterConfigsRequest {
             Vec::from_iter(resources.iter().filter(|_| !self.validate_only).filter_map(|replaced| {
                 without_effect(&replaced.resource, replaced.values.iter().map(|(key, _)| key))
             }));
-        let command =
-            ReplaceConfigs { resources, validate_only: self.validate_only, requester: Some(requester(&cx)) };
+        let command = ReplaceConfigs {
+            resources,
+            validate_only: self.validate_only,
+            requester: Some(present_user(&cx.peer)),
+        };
         rows.extend(outcomes(known, cx.node.metadata.submit(command).await));
         finish(&cx, ignored, &rows).await;
         let responses = rows.into_iter().map(replacement_response).collect();

@@ -120,7 +120,7 @@ fn consumer_quota(cx: &Context, reader: Reader) -> Option<Arc<QuotaBucket>> {
 fn read_conditions(cx: &Context, reader: Reader, rack: Option<Arc<str>>) -> ReadConditions {
     ReadConditions {
         metadata_index: cx.node.metadata.peek().applied.index,
-        connection: cx.peer.id,
+        login: cx.peer.login_id(),
         reader,
         rack,
     }

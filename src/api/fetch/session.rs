@@ -68,7 +68,7 @@ pub struct SentOffsets {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ReadConditions {
     pub metadata_index: u64,
-    pub connection: u64,
+    pub login: u64,
     pub reader: Reader,
     pub rack: Option<Arc<str>>,
 }

@@ -156,8 +156,11 @@ fn room(
 fn fetch(cx: &Context, session: Arc<ShareSession>, room: FetchRoom) -> ShareFetch {
     let image = cx.image();
     let has_room = room.records > 0 && room.bytes > 0;
-    let turn =
-        if has_room { session.next_turn(image.applied.index, cx.peer.id) } else { session.without_turn() };
+    let turn = if has_room {
+        session.next_turn(image.applied.index, cx.peer.login_id())
+    } else {
+        session.without_turn()
+    };
     let open = |replica: Arc<Replica>| {
         has_room.then(|| cx.node.services.share_leader.open_partition(&session, replica)).transpose()
     };

@@ -34,11 +34,14 @@ const LOGINS = {
   password: "Log in with your Kafka (SASL) user name and password.",
   key: "Open the link in this node's log, or enter the key at the end of that link. The key changes at every startup.",
   unencrypted:
-    "This connection is not encrypted, so passwords are not accepted. Use https:// if the broker or your proxy has a certificate, or a tunnel: ssh -L 9404:localhost:9404 NODE. For a container whose port is published only on localhost, set drave.console.plaintext.passwords.enable=true.",
+    "This connection is not encrypted, so logins are not accepted. Use https:// if the broker or your proxy has a certificate, or a tunnel: ssh -L 9404:localhost:9404 NODE. For a container whose port is published only on localhost, set drave.console.plaintext.passwords.enable=true.",
   certificate: "Log in with a Kafka client certificate (mTLS). Use https:// and let the browser present it.",
   unsupported:
-    "This broker authenticates clients with tokens or Kerberos. The console only supports passwords and client certificates.",
+    "This broker authenticates clients with tokens or Kerberos. The console cannot use Kerberos. For single sign-on with your identity provider, set drave.console.oauth.client.id.",
 };
+
+/** The key under which the tab keeps its page while the browser is at the identity provider. */
+const RETURN_PAGE = "drave-page";
 
 const LOGIN_KEY = /[#?]key=(\w+)/;
 
@@ -72,7 +75,13 @@ async function show() {
   await attempt(view, () => (name && single ? single(view, name, section) : list(view)));
 }
 
-function loginForm(method) {
+async function signInAtProvider() {
+  const { url } = await call("session/provider", {});
+  sessionStorage.setItem(RETURN_PAGE, location.hash);
+  location.assign(url);
+}
+
+function loginForm({ login: method, hasProvider }) {
   const secret = { type: "password", required: true };
   const fields = {
     password: [
@@ -82,9 +91,15 @@ function loginForm(method) {
     key: [field("Key", "key", secret)],
     certificate: [],
   }[method];
-  const form = element("form", { className: "login" }, element("h1", {}, "Log in"), element("p", {}, LOGINS[method]));
+  const form = element("form", { className: "login" }, element("h1", {}, "Log in"));
+  if (hasProvider) {
+    form.append(button("Log in with single sign-on", () => attempt(form, signInAtProvider), "primary"));
+  }
+  if (fields !== undefined || !hasProvider) {
+    form.append(element("p", {}, LOGINS[method]));
+  }
   if (fields !== undefined) {
-    form.append(...fields, element("button", { className: "primary" }, "Log in"));
+    form.append(...fields, element("button", { className: hasProvider ? "" : "primary" }, "Log in"));
   }
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
@@ -114,9 +129,15 @@ async function start() {
         (error) => error,
       );
     }
+    const returnPage = sessionStorage.getItem(RETURN_PAGE);
+    sessionStorage.removeItem(RETURN_PAGE);
+    if (returnPage) {
+      history.replaceState(null, "", returnPage);
+    }
     const session = await call("session");
+    failure ??= session.failure === undefined ? null : new Error(session.failure);
     if (session.user === null) {
-      main.replaceChildren(loginForm(session.login));
+      main.replaceChildren(loginForm(session));
       if (failure !== null) {
         throw failure;
       }
@@ -149,8 +170,8 @@ addEventListener("hashchange", () => {
 addEventListener("logged-out", async () => {
   await start();
   main
-    .querySelector(".login h1")
-    ?.after(notice("Your session has ended: it expired, your password changed, or the node restarted."));
+    .querySelector(":scope:not(:has([role=alert])) .login h1")
+    ?.after(notice("Your session has ended: it expired, your credentials changed, or the node restarted."));
 });
 addEventListener("keydown", (event) => {
   const isText = event.target.closest("input, textarea, select");

@@ -112,11 +112,12 @@ pub(super) fn inactive_acls(node: &BrokerContext) -> Vec<Problem> {
 
 pub(super) fn unmatchable_acls(node: &BrokerContext) -> Vec<Problem> {
     let image = node.metadata.image();
-    Vec::from_iter(list(node, image.acls.unmatchable()).map(|acls| {
+    Vec::from_iter(list(node, image.acls.unmatchable(node.config.security.has_groups())).map(|acls| {
         Problem::new(
             format!("ACLs can match no client: {acls}"),
             "they neither allow nor deny these operations",
-            "replace them: a principal begins with User:, and a host is an IP address, a CIDR range or *",
+            "replace them: a principal is User:name, User:* or Group:name, and a host is an IP address, a CIDR range \
+             or *; groups need OAUTHBEARER and drave.oauthbearer.groups.claim",
         )
         .warning()
     }))

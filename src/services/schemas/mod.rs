@@ -28,8 +28,7 @@ use host::acls;
 use host::metadata_wait::MetadataWait;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
-use metadata::image::AclRequester;
-use metadata::principals::ConfigRequester;
+use metadata::principals::PresentUser;
 use mirror::LocalRegistry;
 use peer::LeaderClient;
 use replay::ReplayedLog;
@@ -50,7 +49,7 @@ const FORBIDDEN: u16 = 403;
 const DISABLED: &str = "The built-in schema registry is disabled: set drave.schema.registry.listeners on all brokers, \
                         or run drave schema --registry URL for another one";
 
-pub type UserRequest = (RegistryRequest, ConfigRequester);
+pub type UserRequest = (RegistryRequest, PresentUser);
 
 pub struct SchemaRegistry {
     broker: LocalBroker,
@@ -122,15 +121,14 @@ impl SchemaRegistry {
         Ok(self.replayed.read().await.state.ids().collect())
     }
 
-    /// ACLs apply to `host`. Behind a proxy, `client` has another address.
+    /// ACLs apply to `user`. Behind a proxy, `client` has another address.
     pub(crate) async fn serve_from(
         self: &Arc<Self>,
         request: RegistryRequest,
-        host: &str,
+        user: PresentUser,
         client: Arc<AuditedClient>,
     ) -> RegistryResponse {
-        let principal = client.principal.clone().unwrap_or_default();
-        let request = (request, ConfigRequester { principal, host: host.to_owned() });
+        let request = (request, user);
         let response = self.try_serve(&request, &client).await.unwrap_or_else(Into::into);
         if response.status == FORBIDDEN {
             audit::log_denial(client, &request.0, &response);
@@ -210,11 +208,7 @@ impl SchemaRegistry {
         done.await.ok().flatten().ok_or(ErrorCode::UnknownServerError)
     }
 
-    fn as_user<T>(
-        &self,
-        ConfigRequester { principal, host }: &ConfigRequester,
-        work: impl FnOnce(&RegistryContext<'_>) -> T,
-    ) -> T {
+    fn as_user<T>(&self, user: &PresentUser, work: impl FnOnce(&RegistryContext<'_>) -> T) -> T {
         let image = self.broker.metadata.image();
         let permits = |permission, topic: Option<&str>| {
             let operation = match permission {
@@ -225,14 +219,7 @@ impl SchemaRegistry {
             };
             let (kind, name) =
                 topic.map_or((AclResourceType::Cluster, "kafka-cluster"), |it| (AclResourceType::Topic, it));
-            acls::refusal(
-                &self.broker.config,
-                &image,
-                AclRequester { principal, host, operation },
-                kind,
-                name,
-            )
-            .is_none()
+            acls::refusal(&self.broker.config, &image, user.asking(operation), kind, name).is_none()
         };
         let permits =
             self.broker.config.security.authorizer.is_some().then_some::<SubjectAuthorizer<'_>>(&permits);

@@ -16,7 +16,12 @@ use transport::tls::{ClientTls, distinguished_name};
 
 /// Tokens may be unsigned, so that their claims are read.
 fn token_settings() -> TokenSettings {
-    TokenSettings { signed: None, subject_claim: "sub".into(), clock_skew: Duration::ZERO }
+    TokenSettings {
+        signed: None,
+        subject_claim: "sub".into(),
+        groups_claim: Some("realm.groups".into()),
+        clock_skew: Duration::ZERO,
+    }
 }
 
 fn mechanism_settings(mechanism: Mechanism) -> MechanismSettings {
@@ -54,6 +59,7 @@ fn read_keys(text: &[u8]) {
         return;
     }
     let signed = SignedTokens {
+        console: None,
         keys: KeyLocation::File("/keys".into()),
         refresh: Duration::MAX,
         retry: (Duration::MAX, Duration::MAX),

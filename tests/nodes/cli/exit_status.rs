@@ -133,6 +133,8 @@ const REMOTE: &[(&str, i32)] = &[
 
 /// These commands wait for nothing, so that an interrupt cannot be timed. `start_stop` has the signals of the server.
 const LOCAL: &[(&str, i32)] = &[
+    ("drave login", 2),
+    ("drave logout", 2),
     ("drave context add test @", 0),
     ("drave context use test", 0),
     ("drave context list", 0),

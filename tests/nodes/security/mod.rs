@@ -7,4 +7,5 @@ mod renewal;
 mod revocation;
 mod revoked_logins;
 pub mod rights;
+pub mod single_sign_on;
 pub mod tokens;

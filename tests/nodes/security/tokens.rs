@@ -25,8 +25,8 @@ use std::process::{Command, Stdio};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required;";
-const HANDLER: &str = "listener.name.users.oauthbearer.sasl.server.callback.handler.class";
-const UNSIGNED: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+pub const HANDLER: &str = "listener.name.users.oauthbearer.sasl.server.callback.handler.class";
+pub const UNSIGNED: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
 
 /// A key of an identity provider.
 pub struct Issuer {
@@ -52,8 +52,12 @@ impl Issuer {
 
     /// A token for the user `al`.
     pub fn token(&self, audience: &str) -> String {
+        self.token_for(audience, 600)
+    }
+
+    fn token_for(&self, audience: &str, seconds: i64) -> String {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-        let claims = json!({"sub": "al", "aud": audience, "iss": "issuer", "iat": now, "exp": now + 600, "scope": "all"});
+        let claims = json!({"sub": "al", "aud": audience, "iss": "issuer", "iat": now, "exp": now as i64 + seconds, "scope": "all"});
         let header = Header { kid: Some(self.id.into()), ..Header::new(Algorithm::ES256) };
         encode(&header, &claims, &self.key).unwrap()
     }
@@ -99,9 +103,11 @@ fn the_schema_registry_accepts_signed_tokens() {
     let url = format!("file://{}", keys.display());
     let _node =
         node(&[("sasl.oauthbearer.jwks.endpoint.url", &url), (REGISTRY.0, &address), CLAIMS[0], CLAIMS[1]]);
-    for (audience, status) in [("drave", 0), ("another", 5)] {
-        let properties =
-            format!("schema.registry.url=http://{address}\nbearer.auth.token={}", issuer.token(audience));
+    for (audience, lifetime, status) in [("drave", 600, 0), ("another", 600, 5), ("drave", -5, 5)] {
+        let properties = format!(
+            "schema.registry.url=http://{address}\nbearer.auth.token={}",
+            issuer.token_for(audience, lifetime)
+        );
         assert_eq!(user.with_properties(&properties, "schema list").status.code(), Some(status));
     }
 }
@@ -146,15 +152,20 @@ fn keys_are_read_from_an_https_server_and_replaced() {
     assert!(accepts(&old.token("drave")), "the first keys");
     new.publish(&path);
     assert!(accepts(&new.token("drave")), "the new keys");
-    let refused = log_in(&address, &old.token("drave")).unwrap();
-    assert_eq!(refused, (58, r#"{"status":"invalid_token"}"#.into()));
+    let withdrawn = old.token("drave");
+    let refused = poll(|| log_in(&address, &withdrawn)).unwrap();
+    let why = "the token's key id is not in the issuer's JWKS: check sasl.oauthbearer.jwks.endpoint.url";
+    assert_eq!(refused, (58, format!(r#"{{"status":"invalid_token","error_description":"{why}"}}"#)));
+}
+
+pub fn unsigned_token(claims: Value) -> String {
+    let part = |part: Value| URL_SAFE_NO_PAD.encode(part.to_string());
+    format!("{}.{}.", part(json!({"alg": "none"})), part(claims))
 }
 
 #[test]
 fn unsigned_tokens_are_accepted_on_request() {
-    let part = |part: Value| URL_SAFE_NO_PAD.encode(part.to_string());
-    let token =
-        format!("{}.{}.", part(json!({"alg": "none"})), part(json!({"sub": "al", "exp": 4_000_000_000_u64})));
+    let token = unsigned_token(json!({"sub": "al", "exp": 4_000_000_000_u64}));
     let (_cluster, address) = node(&[(HANDLER, UNSIGNED)]);
     assert_eq!(log_in(&address, &token), Some((0, String::new())));
 }

@@ -5,11 +5,11 @@ use crate::abridged;
 use crate::access::SavedAccess;
 use crate::contents::{SavedCredentials, TopicBackup};
 use crate::error::{BackupError, BackupResult};
+use common::types::GROUP_PRINCIPAL;
 use config::schedule_target;
-use host::acls;
+use host::{acls, lasting_work};
 use metadata::change::{AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, Operation};
 use metadata::controller::{AclFilter, AclPatternFilter, CLUSTER_NAME};
-use metadata::image::AclRequester;
 use std::collections::BTreeMap;
 
 fn applies_to(AclPattern { resource, kind, name }: &AclPattern, topic: &str) -> bool {
@@ -26,7 +26,7 @@ impl Restore<'_> {
         let (config, image, user) =
             (&self.cx.services.broker.config, self.metadata().image(), &self.job.user);
         let (name, changes) = (self.name_of(saved), BTreeMap::from_iter(self.options.configs.clone()));
-        let asking = |operation| AclRequester { principal: &user.principal, host: &user.host, operation };
+        let asking = |operation| user.asking(operation);
         let may_create =
             [(AclResourceType::Cluster, CLUSTER_NAME), (AclResourceType::Topic, name)].into_iter().any(
                 |(kind, name)| acls::refusal(config, &image, asking(Operation::Create), kind, name).is_none(),
@@ -37,14 +37,17 @@ impl Restore<'_> {
             needed.push((Operation::AlterConfigs, name));
         }
         if let Some(target) = schedule_target(&changes) {
-            needed.extend([(Operation::Read, name), (Operation::Write, target)]);
+            for (operation, topic) in [(Operation::Read, name), (Operation::Write, target)] {
+                lasting_work::check_alone(config, &image, user, (operation, AclResourceType::Topic, topic))?;
+                needed.push((operation, topic));
+            }
         }
         for (operation, topic) in needed {
             if let Some(verdict) =
                 acls::refusal(config, &image, asking(operation), AclResourceType::Topic, topic)
             {
                 acls::log_refusal(
-                    acls::absent_client(user),
+                    acls::absent_client(&user.alone()),
                     operation,
                     AclResourceType::Topic,
                     topic,
@@ -106,6 +109,14 @@ impl Restore<'_> {
         let original = self.backup.extension.as_ref().map(|extension| &extension.access);
         for warning in SavedAccess::of(&self.cx.services.broker.config).compare(original, !acls.is_empty()) {
             self.job.warn(warning);
+        }
+        let security = &self.cx.services.broker.config.security;
+        let denies_group = |acl: &AclBinding| {
+            acl.rule.permission == AclPermission::Deny && acl.rule.principal.starts_with(GROUP_PRINCIPAL)
+        };
+        if !security.has_groups() && acls.iter().any(denies_group) {
+            let why = "the backup has Deny ACLs for groups, which match nobody without drave.oauthbearer.groups.claim";
+            self.job.warn(why.into());
         }
         if let Some(topic) = &self.options.topic
             && acls.iter().any(|acl| self.options.new_name.is_some() || !image.acls.contains(acl))

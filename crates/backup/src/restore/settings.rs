@@ -64,7 +64,9 @@ impl Restore<'_> {
             resource: resource.clone(),
             changes: values.into_iter().map(set).collect(),
         }];
-        let outcomes = self.submit(AlterConfigs { resources, validate_only: false, requester }).await?;
+        let outcomes = self
+            .submit(AlterConfigs { resources, validate_only: false, requester: requester.map(Into::into) })
+            .await?;
         Ok(outcomes.into_iter().try_for_each(|(_, outcome)| outcome)?)
     }
 

@@ -351,7 +351,7 @@ impl Restore<'_> {
                 configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
             },
             requester: if sets_target {
-                Some(self.job.user.clone())
+                Some(self.job.user.alone())
             } else {
                 principals::stored(&saved.configs).next()
             },

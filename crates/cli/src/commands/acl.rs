@@ -8,8 +8,9 @@ use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand, ValueEnum};
-use client::{Acl, AclOperation, ClusterClient};
-use common::types::unmatchable_acl;
+use client::{Acl, AclOperation, ClusterClient, ConfigOwner};
+use common::types::{GROUP_PRINCIPAL, unmatchable_acl};
+use config::security::GROUPS_CLAIM;
 use resources::{AclResource, AclResources};
 use std::collections::BTreeSet;
 
@@ -69,7 +70,9 @@ impl AclArgs {
             AclAction::Add(options) => {
                 options.resources.check_prefixes(options.is_denial)?;
                 let acls = options.acls()?;
-                if let Some(why) = unmatchable_acl(&options.principal, &options.host) {
+                let has_groups =
+                    options.principal.starts_with(GROUP_PRINCIPAL) && may_have_groups(cluster).await;
+                if let Some(why) = unmatchable_acl(&options.principal, &options.host, has_groups) {
                     screen.warn(format!("warning: these ACLs can match no client: {why}"))?;
                 }
                 for mistake in BTreeSet::from_iter(acls.iter().flat_map(acl_mistakes)) {
@@ -94,6 +97,16 @@ impl AclArgs {
             }
         }
     }
+}
+
+/// Whether a broker reads groups from tokens. True if the user may not see its settings.
+async fn may_have_groups(cluster: &mut ClusterClient) -> bool {
+    let broker = Vec::from_iter(cluster.brokers.keys().take(1).map(i32::to_string));
+    let described = cluster.optional().configs(ConfigOwner::Node, &broker).await.unwrap_or_default();
+    let is_set = |value: &Option<String>| value.as_ref().is_some_and(|claim| !claim.is_empty());
+    described
+        .iter()
+        .all(|(_, configs)| configs.iter().any(|it| it.name.ends_with(GROUPS_CLAIM) && is_set(&it.value)))
 }
 
 fn plan(screen: &mut Screen, acls: &[Acl], question: &str) -> Result<(), CommandError> {

@@ -1,16 +1,15 @@
 //! `drave context`
 
-use crate::operations::contexts::{current, existing, folder, path_of};
+use crate::operations::contexts::{current, existing, folder, path_of, tokens_of};
 use crate::operations::target::{BOOTSTRAP_VARIABLE, CONTEXT_VARIABLE, ClusterArgs, variable};
 use crate::terminal::error::CommandError;
 use crate::terminal::output::{Table, tell, warn};
 use clap::{Args, Subcommand};
+use common::private_file::write_private;
 use config::ClientConfig;
-use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use storage::disk::{Disk, RealDisk};
+use std::fs;
+use std::io::ErrorKind;
+use std::path::PathBuf;
 
 #[derive(Clone, Debug, Args)]
 pub struct ContextArgs {
@@ -47,7 +46,7 @@ impl ContextArgs {
             ContextAction::Add { name } => add(name, &self.cluster),
             ContextAction::Use { name } => existing(name).and_then(|_| choose(name)),
             ContextAction::List => list(&self.cluster),
-            ContextAction::Remove { name } => Ok(fs::remove_file(existing(name)?)?),
+            ContextAction::Remove { name } => remove(name),
         }
     }
 }
@@ -66,6 +65,14 @@ fn add(name: &str, cluster: &ClusterArgs) -> Result<(), CommandError> {
     let content = ClientConfig::portable(cluster.command_config.as_deref(), cluster.bootstrap.as_deref());
     write_private(&path, content.map_err(CommandError::Usage)?.as_bytes())?;
     choose(name)
+}
+
+fn remove(name: &str) -> Result<(), CommandError> {
+    let path = existing(name)?;
+    match fs::remove_file(tokens_of(name)?) {
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(fs::remove_file(path)?),
+    }
 }
 
 fn choose(name: &str) -> Result<(), CommandError> {
@@ -112,15 +119,4 @@ fn list(cluster: &ClusterArgs) -> Result<(), CommandError> {
         table.push([name.clone().into(), (used == name).into(), addresses.into()]);
     }
     Ok(table.print(cluster.output)?)
-}
-
-/// Only the user may read the file: it can have passwords.
-fn write_private(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    path.parent().map_or(Ok(()), |dir| RealDisk.create_dir(dir))?;
-    let written = path.with_extension("new");
-    // A file from an interrupted command may have other permissions.
-    let _ = fs::remove_file(&written);
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&written)?;
-    file.write_all(content)?;
-    fs::rename(&written, path)
 }

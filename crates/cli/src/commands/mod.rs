@@ -13,6 +13,7 @@ pub mod disk;
 pub mod feature;
 pub mod group;
 pub mod import;
+pub mod login;
 pub mod mirror;
 pub mod node;
 pub mod partition;

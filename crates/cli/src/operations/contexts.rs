@@ -34,6 +34,11 @@ pub(crate) fn path_of(name: &str) -> Result<PathBuf, CommandError> {
     }
 }
 
+/// The file in which `drave login` keeps the tokens of a context.
+pub(crate) fn tokens_of(name: &str) -> Result<PathBuf, CommandError> {
+    Ok(path_of(name)?.with_extension("tokens"))
+}
+
 pub fn folder() -> Result<PathBuf, CommandError> {
     let variable = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")));

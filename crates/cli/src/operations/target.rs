@@ -7,7 +7,8 @@ use crate::terminal::screen::name_cluster;
 use clap::Args;
 use client::{ClientError, ClusterClient};
 use common::retries::RetryBackoff;
-use config::ClientConfig;
+use config::security::{TokenFileLocation, TokenSource};
+use config::{ClientConfig, HostPort};
 use futures_util::future::select_ok;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
+use transport::oauth::TokenUnavailable;
 
 pub(crate) const CONTEXT_VARIABLE: &str = "DRAVE_CONTEXT";
 pub(crate) const BOOTSTRAP_VARIABLE: &str = "DRAVE_BOOTSTRAP";
@@ -186,7 +188,9 @@ impl ClusterArgs {
             warnings: vec![],
             bypassed: None,
         };
+        let own_servers = target.config.bootstrap.clone();
         let origin = self.choose_servers(context.as_ref(), &mut target)?;
+        target.find_tokens(context.as_ref().filter(|_| self.command_config.is_none()), &own_servers)?;
         let servers = Vec::from_iter(target.config.bootstrap.iter().map(ToString::to_string)).join(",");
         target.name = origin.map_or_else(|| servers.clone(), |origin| format!("{servers} ({origin})"));
         Ok(target)
@@ -253,6 +257,23 @@ impl ClusterArgs {
 }
 
 impl ClusterTarget {
+    /// Gives the login of a person the tokens of its context, if the command uses only that context's `own` servers.
+    fn find_tokens(&mut self, context: Option<&ChosenContext>, own: &[HostPort]) -> Result<(), CommandError> {
+        let ClientConfig { bootstrap, security } = &mut self.config;
+        let Some(TokenSource::Person(login)) = security.token.as_mut().map(|login| &mut login.source) else {
+            return Ok(());
+        };
+        let Some(context) = context.filter(|_| bootstrap.iter().all(|server| own.contains(server))) else {
+            return Err(CommandError::Usage(TokenUnavailable::NoContext.to_string()));
+        };
+        let protocol = if security.tls.is_some() { "SASL_SSL" } else { "SASL_PLAINTEXT" };
+        let cluster =
+            format!("{protocol}://{}", Vec::from_iter(own.iter().map(ToString::to_string)).join(","));
+        let (path, context) = (contexts::tokens_of(&context.name)?, context.name.clone());
+        login.store = Some(TokenFileLocation { path, context, cluster });
+        Ok(())
+    }
+
     /// The servers may be those of another cluster, to which the context's registry does not belong.
     async fn leave_context(&mut self, BypassedContext { name, config }: BypassedContext) {
         let mut registry = "";

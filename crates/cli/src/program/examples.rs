@@ -70,6 +70,8 @@ const EXAMPLES: &[&str] = &[
     "drave context add qa --bootstrap qa1:9092 --command-config qa.properties",
     "drave context use qa",
     "drave context remove qa",
+    "drave login --context qa",
+    "drave logout --context qa",
     "drave manual /usr/local/share/man/man1",
     "drave links /usr/local/bin",
 ];

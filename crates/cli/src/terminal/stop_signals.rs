@@ -18,6 +18,8 @@ use tokio::time::Instant;
 const REPEAT_TIME: Duration = Duration::from_secs(1);
 /// The longest wait for standard error, which may be a full pipe.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest wait for a new refresh token, without which the person would have to sign in again.
+const ROTATION_TIMEOUT: Duration = Duration::from_secs(5);
 const DEFAULT_ADVICE: &str =
     "the command did not finish. Changes made so far remain in effect; run it again to continue";
 
@@ -84,6 +86,13 @@ fn end_process(signal: i32) -> ! {
     let (written, wait) = mpsc::channel();
     let _ = thread::Builder::new().spawn(move || written.send(stderr().write_all(line.as_bytes())));
     let _ = wait.recv_timeout(MESSAGE_TIMEOUT);
+    // The command may be blocked on a pipe, and never store the provider's response.
+    let (stored, wait) = mpsc::channel();
+    let _ = thread::Builder::new().spawn(move || {
+        transport::oauth::finish_rotation_blocking();
+        stored.send(())
+    });
+    let _ = wait.recv_timeout(ROTATION_TIMEOUT);
     // A shell stops its script only if the signal itself ends the process. It cannot end PID 1 of a container.
     if process::id() != 1 {
         let _ = emulate_default_handler(signal);

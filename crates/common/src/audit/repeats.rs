@@ -110,6 +110,7 @@ fn key(event: &AuditEvent, outcome: &AuditOutcome) -> String {
             let words = reason.chars().filter(|it| !it.is_ascii_digit()).take(COMPARED_REASON_CHARS);
             Line { details: &Value::Null, ..line }.text() + &String::from_iter(words)
         }
+        (AuditKind::Login, _) => Line { details: &event.details["groups"], ..line }.text(),
         _ => Line { details: &event.details["action"], ..line }.text(),
     }
 }

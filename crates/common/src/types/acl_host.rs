@@ -57,10 +57,15 @@ fn parse_address(text: &str) -> Option<IpAddr> {
     text.parse().ok().or_else(|| bare.split('%').next()?.parse().ok().map(IpAddr::V6))
 }
 
-/// The reason why an ACL can match no client, if any.
-pub fn unmatchable_acl(principal: &str, host: &str) -> Option<&'static str> {
-    if !principal.starts_with("User:") {
-        return Some("the principal does not begin with User:");
+/// The reason why an ACL can match no client, if any. `has_groups`: the cluster reads groups from tokens.
+pub fn unmatchable_acl(principal: &str, host: &str, has_groups: bool) -> Option<&'static str> {
+    match principal.strip_prefix(super::GROUP_PRINCIPAL) {
+        Some(_) if !has_groups => return Some("no client has groups without drave.oauthbearer.groups.claim"),
+        Some("*") => return Some("Group:* is no wildcard: use User:*"),
+        None if !principal.starts_with("User:") => {
+            return Some("the principal begins with neither User: nor Group:");
+        }
+        _ => {}
     }
     (AclHost::parse(host) == AclHost::Invalid).then_some("the host is not an IP address, a CIDR range or *")
 }
@@ -92,8 +97,16 @@ mod tests {
     #[test]
     fn other_hosts_and_principals_cannot_match() {
         for host in ["", "localhost", "127.0.0.*", "127.0.0.1/33", "::/", "010.0.0.1", "::ffff:1.0.0.0/8"] {
-            assert!(unmatchable_acl("User:a", host).is_some(), "{host}");
+            assert!(unmatchable_acl("User:a", host, true).is_some(), "{host}");
         }
-        assert!(unmatchable_acl("user:a", "*").is_some() && unmatchable_acl("User:*", "::/0").is_none());
+        for (principal, has_groups, matches) in [
+            ("user:a", true, false),
+            ("User:*", false, true),
+            ("Group:a", true, true),
+            ("Group:a", false, false),
+            ("Group:*", true, false),
+        ] {
+            assert_eq!(unmatchable_acl(principal, "::/0", has_groups).is_none(), matches, "{principal}");
+        }
     }
 }

@@ -2,6 +2,7 @@
 //! `listener.name.<listener>.`.
 
 use crate::key::{Key, class, flag, int, list, long, password, text};
+use crate::security::{GROUPS_CLAIM, PERSON_SCOPE};
 
 pub(super) const KEYS: &[Key] = &[
     text("authorizer.class.name").default("").doc(
@@ -26,6 +27,24 @@ pub(super) const KEYS: &[Key] = &[
     password("delegation.token.secret.key").doc(
         "The secret from which delegation token passwords (HMACs) and the secret keys of SQS clients are \
          derived. It must be the same on all nodes. If not set, delegation tokens are disabled.",
+    ),
+    text("drave.console.oauth.audience")
+        .doc("The audience parameter with which the console asks for tokens. Auth0 requires it."),
+    text("drave.console.oauth.client.id").doc(
+        "The OIDC client as which the console signs people in at sasl.oauthbearer.expected.issuer. If not set, \
+         the console has no single sign-on.",
+    ),
+    password("drave.console.oauth.client.secret").doc("The secret of the console's OIDC client, if it has one."),
+    text("drave.console.oauth.scope")
+        .default(PERSON_SCOPE)
+        .doc("The scopes for which the console asks the provider, separated by spaces. They must include openid."),
+    list("drave.mirror.oauthbearer.allowed.urls").default("").doc(
+        "The file URLs and local http URLs from which mirrors may get OAUTHBEARER tokens on this node. Any https \
+         URL is allowed.",
+    ),
+    text(GROUPS_CLAIM).doc(
+        "The token claim with the user's groups, or a path such as realm_access.roles. ACLs for Group:name match \
+         only if it is set.",
     ),
     text("drave.ssl.keystore.key.location")
         .per_broker()

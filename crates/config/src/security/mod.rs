@@ -10,6 +10,7 @@ mod listener_reader;
 mod principal_rules;
 mod sasl;
 mod tls;
+mod token_login;
 mod tokens;
 
 pub use authorizer::AuthorizerSettings;
@@ -19,7 +20,11 @@ pub use kerberos_rules::KerberosRules;
 pub use principal_rules::PrincipalRules;
 pub use sasl::{Mechanism, MechanismSettings, NodeLogin};
 pub use tls::{ClientAuth, StoreSettings, StoreSource, TlsSettings, TlsVersion};
-pub use tokens::{DelegationTokenSettings, KeyLocation, SignedTokens, TokenSettings};
+pub(crate) use token_login::PERSON_SCOPE;
+pub use token_login::{
+    OAuthClient, PersonLogin, TokenFileLocation, TokenLogin, TokenSource, check_provider_url,
+};
+pub use tokens::{DelegationTokenSettings, GROUPS_CLAIM, KeyLocation, SignedTokens, TokenSettings};
 
 use super::check::InvalidSetting;
 use super::layers::Layers;
@@ -73,6 +78,8 @@ pub struct SecurityConfig {
     pub authorizer: Option<AuthorizerSettings>,
     pub logins: LoginLimits,
     pub delegation_tokens: DelegationTokenSettings,
+    /// The token endpoints without TLS that mirrors may use.
+    pub mirror_token_urls: Vec<String>,
 }
 
 /// Limits for clients that have not logged in.
@@ -104,6 +111,8 @@ pub struct PeerSecurity {
     pub login: Option<NodeLogin>,
     /// `None` without GSSAPI.
     pub kerberos: Option<KerberosLogin>,
+    /// `None` without OAUTHBEARER, which only clients use.
+    pub token: Option<Box<TokenLogin>>,
 }
 
 /// The listeners whose security settings are read.
@@ -145,7 +154,7 @@ impl SecurityConfig {
             Some(to_brokers) if to_brokers.listener == listeners.of_controllers.0 => to_brokers.clone(),
             _ => peers(listeners.of_controllers, "sasl.mechanism.controller.protocol")?,
         };
-        Ok(SecurityConfig {
+        let security = SecurityConfig {
             listeners: bound,
             to_brokers: to_brokers.unwrap_or_else(|| to_controllers.clone()),
             to_controllers,
@@ -155,18 +164,31 @@ impl SecurityConfig {
                 max_request_bytes: values.int("sasl.server.max.receive.size"),
             },
             delegation_tokens: DelegationTokenSettings::read(&values),
-        })
+            mirror_token_urls: values.list("drave.mirror.oauthbearer.allowed.urls"),
+        };
+        let mut super_users = security.authorizer.iter().flat_map(|authorizer| &authorizer.super_users);
+        if security.has_groups() && super_users.any(|user| user.starts_with("Group:")) {
+            return Err(refused(
+                "super.users",
+                "a group cannot be a super user: remove it, and give it ACLs instead",
+            ));
+        }
+        Ok(security)
     }
-}
 
-impl SecurityConfig {
+    /// Whether a listener reads groups from tokens.
+    pub fn has_groups(&self) -> bool {
+        self.listeners
+            .values()
+            .filter_map(ListenerSecurity::tokens)
+            .any(|tokens| tokens.groups_claim.is_some())
+    }
+
     /// The trust stores in use, each once.
     pub fn trust_stores(&self) -> Vec<&StoreSettings> {
         let listeners = self.listeners.values().flat_map(|listener| {
             let tls = listener.tls.as_ref().filter(|tls| tls.client_auth != ClientAuth::None);
-            let tokens =
-                listener.mechanisms.iter().filter_map(|enabled| enabled.tokens.as_ref()?.signed.as_ref());
-            let of_keys = tokens.filter_map(|signed| signed.trust_store.as_ref());
+            let of_keys = listener.tokens().and_then(|tokens| tokens.signed.as_ref()?.trust_store.as_ref());
             tls.and_then(|tls| tls.trust_store.as_ref()).into_iter().chain(of_keys)
         });
         let peers = [&self.to_brokers, &self.to_controllers].into_iter();
@@ -182,6 +204,11 @@ impl SecurityConfig {
 }
 
 impl ListenerSecurity {
+    /// `None` without OAUTHBEARER.
+    pub fn tokens(&self) -> Option<&TokenSettings> {
+        self.mechanisms.iter().find_map(|enabled| enabled.tokens.as_ref())
+    }
+
     fn read(
         reader: &ListenerReader<'_>,
         protocol: SecurityProtocol,
@@ -218,7 +245,7 @@ impl PeerSecurity {
             }
             _ => (Some(NodeLogin::read(reader, mechanism)?), None),
         };
-        Ok(PeerSecurity { listener: listener.to_owned(), tls, login, kerberos })
+        Ok(PeerSecurity { listener: listener.to_owned(), tls, login, kerberos, token: None })
     }
 
     /// `None` without SASL.

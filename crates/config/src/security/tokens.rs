@@ -2,7 +2,7 @@
 
 use super::jaas::LoginModule;
 use super::listener_reader::ListenerReader;
-use super::{Secret, StoreSettings, StoreSource, refused};
+use super::{OAuthClient, Secret, StoreSettings, StoreSource, check_provider_url, refused};
 use crate::check::{InvalidSetting, split_list};
 use crate::read::ConfigReader;
 use hyper::Uri;
@@ -20,6 +20,8 @@ const UNSIGNED: &str = "org.apache.kafka.common.security.oauthbearer.internals.u
 const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
+pub const GROUPS_CLAIM: &str = "drave.oauthbearer.groups.claim";
+const CONSOLE_CLIENT: &str = "drave.console.oauth.client.id";
 const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
 const STANDARD_VALIDATORS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
@@ -37,6 +39,8 @@ pub struct TokenSettings {
     pub signed: Option<SignedTokens>,
     /// The claim with the name of the user.
     pub subject_claim: String,
+    /// The name or the path of the claim with the user's groups.
+    pub groups_claim: Option<String>,
     /// How far the clocks of the issuer and of this node may differ.
     pub clock_skew: Duration,
 }
@@ -55,6 +59,8 @@ pub struct SignedTokens {
     pub audiences: Option<Vec<String>>,
     /// `None` if any issuer is accepted.
     pub issuer: Option<String>,
+    /// The client as which the console signs people in at the issuer, which is then a URL.
+    pub console: Option<OAuthClient>,
 }
 
 /// The place of the issuer's public keys (JWKS).
@@ -140,10 +146,17 @@ impl TokenSettings {
                 "custom Java classes are not supported: remove this setting",
             ));
         }
+        if signed.is_none() && text(CONSOLE_CLIENT).1.is_some() {
+            return Err(refused(
+                text(CONSOLE_CLIENT).0,
+                format!("single sign-on requires signed tokens: set {KEYS}"),
+            ));
+        }
         let skew = reader.number_for(mechanism, "sasl.oauthbearer.clock.skew.seconds")?;
         Ok(TokenSettings {
             signed,
             subject_claim: text("sasl.oauthbearer.sub.claim.name").1.unwrap_or_else(|| "sub".into()),
+            groups_claim: text(GROUPS_CLAIM).1,
             clock_skew: Duration::from_secs(skew.max(0) as u64),
         })
     }
@@ -177,6 +190,7 @@ impl SignedTokens {
         });
         Ok(SignedTokens {
             keys,
+            console: console_client(reader, mechanism, trust_store.as_ref())?,
             refresh: time("sasl.oauthbearer.jwks.endpoint.refresh.ms")?,
             retry: (
                 time("sasl.oauthbearer.jwks.endpoint.retry.backoff.ms")?,
@@ -190,16 +204,41 @@ impl SignedTokens {
     }
 }
 
+fn console_client(
+    reader: &ListenerReader<'_>,
+    mechanism: &str,
+    trust_store: Option<&StoreSettings>,
+) -> Result<Option<OAuthClient>, InvalidSetting> {
+    let text = |key| reader.text_for(mechanism, key).1;
+    let Some(id) = text(CONSOLE_CLIENT) else { return Ok(None) };
+    let (name, issuer) = reader.text_for(mechanism, ISSUER);
+    check_provider_url(&issuer.unwrap_or_default())
+        .map_err(|why| refused(name, format!("{CONSOLE_CLIENT} requires the URL of the provider: {why}")))?;
+    Ok(Some(OAuthClient {
+        id,
+        secret: text("drave.console.oauth.client.secret").map(|secret| Secret::new(&secret)),
+        sends_raw_secret: false,
+        scope: text("drave.console.oauth.scope"),
+        audience: text("drave.console.oauth.audience"),
+        trust_store: trust_store.cloned(),
+    }))
+}
+
+/// The path in `file:/path`, `file:///path` or `file://localhost/path`. `None` for another kind of URL.
+pub(super) fn file_path(url: &str) -> Option<Result<PathBuf, String>> {
+    let path = url.strip_prefix("file:")?;
+    let path = path.strip_prefix("//").map_or(path, |rest| rest.trim_start_matches("localhost"));
+    Some(if path.starts_with('/') {
+        Ok(path.into())
+    } else {
+        Err("a file URL must have an absolute path: file:///path".into())
+    })
+}
+
 impl KeyLocation {
     fn parse(url: &str) -> Result<KeyLocation, String> {
-        if let Some(path) = url.strip_prefix("file:") {
-            // file:/path, file:///path or file://localhost/path
-            let path = path.strip_prefix("//").map_or(path, |rest| rest.trim_start_matches("localhost"));
-            return if path.starts_with('/') {
-                Ok(KeyLocation::File(path.into()))
-            } else {
-                Err("a file URL must have an absolute path: file:///path".into())
-            };
+        if let Some(path) = file_path(url) {
+            return path.map(KeyLocation::File);
         }
         let uri: Uri = url.parse().map_err(|error| format!("malformed URL: {error}"))?;
         match (uri.scheme_str(), uri.host()) {

@@ -5,7 +5,7 @@ use super::kerberos::{KerberosAcceptor, KerberosError, KerberosExchange};
 use super::oauth::{TokenError, TokenKeys, TokenUser, TokenVerifier};
 use super::plain::{self, PlainUsers};
 use super::scram::{ClientFirst, ScramCredential, ScramHash, ServerExchange};
-use common::types::Wall;
+use common::types::{UserGroups, Wall};
 use config::security::{ListenerSecurity, Mechanism};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,6 +22,9 @@ const UNLIMITED: u64 = u64::MAX;
 /// The client has not logged in, or is logging in again.
 const LOGGED_OUT: u64 = 0;
 
+/// The id of the next login. It begins far from the ids of connections, which count from both ends.
+static NEXT_ID: AtomicU64 = AtomicU64::new(1 << 62);
+
 /// The reason why a login failed. The texts are those of Kafka where clients show them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoginFailure {
@@ -32,8 +35,8 @@ pub enum LoginFailure {
     /// The text of this failure does not say whether the user, the password or the message is wrong.
     #[error("malformed message or invalid credentials")]
     Malformed,
-    /// The text is the answer of OAUTHBEARER to an invalid token.
-    #[error("{{\"status\":\"invalid_token\"}}")]
+    /// The text is the answer of OAUTHBEARER to an invalid token. Kafka's has no description.
+    #[error(r#"{{"status":"invalid_token","error_description":{}}}"#, serde_json::json!(.0.to_string()))]
     InvalidToken(#[from] TokenError),
     /// The connection must close without a response, so that the client connects again.
     #[error("the issuer's public keys (JWKS) have not been loaded yet")]
@@ -141,6 +144,7 @@ pub struct Login {
     started: Instant,
     /// Milliseconds after `started` at which the login ends.
     ends: AtomicU64,
+    id: AtomicU64,
     phase: Mutex<Phase>,
 }
 
@@ -149,6 +153,8 @@ struct Phase {
     step: Step,
     /// The principal and mechanism of the last successful login.
     principal: Option<(Arc<str>, Mechanism)>,
+    /// Of the last successful login.
+    groups: UserGroups,
     /// Whether the last login was by a delegation token.
     is_by_token: bool,
     secret: Option<Box<LoginSecret>>,
@@ -200,7 +206,7 @@ impl SaslServer {
     pub fn new(settings: &ListenerSecurity, keys: Arc<TokenKeys>) -> SaslServer {
         let all = settings.mechanisms.iter();
         let plain = all.clone().find(|enabled| enabled.mechanism == Mechanism::Plain);
-        let tokens = all.clone().find_map(|enabled| enabled.tokens.clone());
+        let tokens = settings.tokens().cloned();
         let kerberos = all.clone().find_map(|enabled| enabled.kerberos.clone());
         SaslServer {
             kerberos: kerberos.map(KerberosAcceptor::new),
@@ -243,11 +249,22 @@ impl SaslServer {
 
 impl Login {
     pub fn new(server: Arc<SaslServer>) -> Login {
-        Login { server, started: Instant::now(), ends: AtomicU64::new(LOGGED_OUT), phase: Mutex::default() }
+        Login {
+            server,
+            started: Instant::now(),
+            ends: AtomicU64::new(LOGGED_OUT),
+            id: AtomicU64::default(),
+            phase: Mutex::default(),
+        }
     }
 
     pub fn mechanisms(&self) -> impl Iterator<Item = &'static str> {
         self.server.mechanisms()
+    }
+
+    /// Unique within the process. Each successful login of the connection has a new one.
+    pub fn id(&self) -> u64 {
+        self.id.load(Ordering::Relaxed)
     }
 
     fn elapsed_ms(&self) -> u64 {
@@ -267,8 +284,10 @@ impl Login {
         }
     }
 
-    pub fn principal(&self) -> Option<Arc<str>> {
-        self.phase.lock().principal.as_ref().map(|(principal, _)| principal.clone())
+    /// The principal with its groups.
+    pub fn user(&self) -> Option<(Arc<str>, UserGroups)> {
+        let phase = self.phase.lock();
+        phase.principal.as_ref().map(|(principal, _)| (principal.clone(), phase.groups.clone()))
     }
 
     /// Whether the client has logged in by a delegation token.
@@ -370,6 +389,15 @@ impl Login {
         })
     }
 
+    /// Permits requests for the lifetime of the credential, or for the listener's limit. Returns the shorter one.
+    fn start_session(&self, mechanism: Mechanism, lifetime: Option<Duration>) -> Option<Duration> {
+        self.id.store(NEXT_ID.fetch_add(1, Ordering::Relaxed), Ordering::Relaxed);
+        let lifetime = lifetime.into_iter().chain(self.server.max_session(mechanism)).min();
+        let ends = lifetime.map_or(UNLIMITED, |lifetime| self.elapsed_ms() + lifetime.as_millis() as u64);
+        self.ends.store(ends.max(LOGGED_OUT + 1), Ordering::Relaxed);
+        lifetime
+    }
+
     /// Handles any other token. `find` returns the account of a user or delegation token.
     pub fn continue_with(
         &self,
@@ -426,11 +454,7 @@ impl Login {
                     phase.secret = Some(Box::new(LoginSecret::Plain { user, server: self.server.clone() }));
                 }
                 phase.step = Step::Complete;
-                let lifetime = lifetime.into_iter().chain(self.server.max_session(mechanism)).min();
-                let ends =
-                    lifetime.map_or(UNLIMITED, |lifetime| self.elapsed_ms() + lifetime.as_millis() as u64);
-                self.ends.store(ends.max(LOGGED_OUT + 1), Ordering::Relaxed);
-                LoginStep::Done { token: answer, lifetime }
+                LoginStep::Done { token: answer, lifetime: self.start_session(mechanism, lifetime) }
             }
             Err(LoginFailure::InvalidToken(why)) => {
                 phase.step = Step::Refused(mechanism, why.clone());
@@ -446,6 +470,7 @@ impl Login {
 /// The user whose login is about to succeed.
 struct Identity {
     user: String,
+    groups: UserGroups,
     is_by_token: bool,
     /// The last message of the server.
     answer: Vec<u8>,
@@ -455,11 +480,11 @@ struct Identity {
 
 impl Identity {
     fn of_user(user: String) -> Identity {
-        Identity { user, is_by_token: false, answer: vec![], lifetime: None }
+        Identity { user, groups: UserGroups::default(), is_by_token: false, answer: vec![], lifetime: None }
     }
 
     fn of_token(user: TokenUser) -> Identity {
-        Identity { lifetime: Some(user.lifetime), ..Identity::of_user(user.name) }
+        Identity { lifetime: Some(user.lifetime), groups: user.groups, ..Identity::of_user(user.name) }
     }
 
     fn of_scram(user: String, answer: Vec<u8>, owner: Option<TokenOwner>) -> Identity {
@@ -519,6 +544,7 @@ impl Phase {
             Some((_, known)) if *known != mechanism => Err(LoginFailure::Malformed),
             _ => {
                 self.principal = Some((principal.into(), mechanism));
+                self.groups = identity.groups.clone();
                 self.is_by_token = identity.is_by_token;
                 Ok(identity)
             }

@@ -20,7 +20,9 @@ pub use login::{
     Login, LoginAttempt, LoginSecret, LoginStep, MechanismChoice, SaslServer, ScramAccount, ScramLogin,
     TokenOwner,
 };
-pub use oauth::{KeySetError, MIN_REFRESH, TokenError, TokenKeys};
+pub use oauth::{
+    EXPIRED_LIFETIME, KeySetError, MIN_REFRESH, TokenError, TokenKeys, bearer_message, unverified_claims,
+};
 pub use scram::{ScramCredential, ScramHash};
 pub use token::DelegationTokenKey;
 

@@ -5,20 +5,27 @@ use super::scram::unescaped;
 use arc_swap::ArcSwap;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use common::types::{Wall, decode_text};
+use common::types::{UserGroups, Wall, decode_text};
 use config::security::{SignedTokens, TokenSettings};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{AlgorithmParameters, EllipticCurve, Jwk, PublicKeyUse};
 use jsonwebtoken::{DecodingKey, Validation, decode, decode_header};
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// An unknown key is looked up again only after this time.
-pub const MIN_REFRESH: Duration = Duration::from_secs(60);
+/// The shortest time between two reads that unknown keys cause.
+pub const MIN_REFRESH: Duration = Duration::from_secs(2);
+/// A read shows for this long that the issuer lacks a key. It may have come from a cache.
+const KNOWN_ABSENCE: Duration = Duration::from_secs(60);
+
+/// The lifetime of a login with a token that has expired within the tolerated clock skew. Kafka's clients then connect
+/// again, whereas they would give up after a refusal.
+pub const EXPIRED_LIFETIME: Duration = Duration::from_millis(1);
 
 type Claims = Map<String, Value>;
 
@@ -51,7 +58,7 @@ pub enum KeySetError {
     Unsupported(Vec<String>),
 }
 
-/// The reason why a token is refused. It contains no part of the token: whoever reads the log could use it elsewhere.
+/// The reason why a token is refused. It never contains the token: whoever reads the log could use it elsewhere.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error("the token is not a JSON Web Token")]
@@ -65,20 +72,34 @@ pub enum TokenError {
          EdDSA"
     )]
     Algorithm,
-    #[error("the token's key id is not in the issuer's JWKS")]
+    #[error("the token's key id is not in the issuer's JWKS: check sasl.oauthbearer.jwks.endpoint.url")]
     UnknownKey,
     #[error("the token's signature does not match any of the issuer's keys")]
     Signature,
     #[error("the token's {0} claim is missing or has the wrong type")]
     Claim(String),
-    #[error("the token's aud claim does not match sasl.oauthbearer.expected.audience")]
-    Audience,
-    #[error("the token's iss claim does not match sasl.oauthbearer.expected.issuer")]
-    Issuer,
+    #[error(
+        "the token has no name in its {0} claim: add it at the provider, or change sasl.oauthbearer.sub.claim.name"
+    )]
+    Name(String),
+    #[error("the token's aud claim does not match sasl.oauthbearer.expected.audience: it is {0:.200}")]
+    Audience(String),
+    #[error("the token's iss claim does not match sasl.oauthbearer.expected.issuer: it is {0:.200}")]
+    Issuer(String),
     #[error("the token expired {0} s ago according to this node's clock (exp claim)")]
     Expired(u64),
     #[error("the token is not valid for another {0} s according to this node's clock ({1} claim)")]
     TooEarly(u64, &'static str),
+    #[error(
+        "the token's {0} claim is neither a string nor an array of strings: correct it at the provider, or \
+         correct drave.oauthbearer.groups.claim"
+    )]
+    MalformedGroups(String),
+    #[error(
+        "the provider has left the {0} claim out of the token, because the user has too many groups: make it \
+         send only the groups that are assigned to the application, or use app roles"
+    )]
+    OmittedGroups(String),
 }
 
 /// Verifies the tokens of one listener.
@@ -92,6 +113,7 @@ pub struct TokenVerifier {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenUser {
     pub name: String,
+    pub groups: UserGroups,
     /// The time until the token expires.
     pub lifetime: Duration,
 }
@@ -143,15 +165,16 @@ impl TokenKeys {
         Ok(unsupported)
     }
 
-    /// The keys that may have signed a token with this key id.
-    fn find(&self, id: Option<&str>) -> Result<Vec<Jwk>, LoginFailure> {
+    /// The keys that may have signed a token with this key id. Only a read after the token's issue shows that there is
+    /// none, because the issuer may have rotated its keys since an earlier one.
+    fn find(&self, id: Option<&str>, token_age: impl FnOnce() -> Duration) -> Result<Vec<Jwk>, LoginFailure> {
         let known = self.known.load();
         let fits = |key: &&Jwk| id.is_none() || key.common.key_id.as_deref() == id;
         let found: Vec<Jwk> = known.keys.iter().filter(fits).cloned().collect();
         if !found.is_empty() {
             return Ok(found);
         }
-        if known.read_at.is_some_and(|read_at| read_at.elapsed() < MIN_REFRESH) {
+        if known.read_at.is_some_and(|read_at| read_at.elapsed() < KNOWN_ABSENCE.min(token_age())) {
             return Err(TokenError::UnknownKey.into());
         }
         // The issuer may have a new key. The client connects again, rather than to take its token for invalid.
@@ -200,8 +223,7 @@ impl TokenVerifier {
 
     /// The subject of the token in a message, which is not verified.
     pub(super) fn claimed_name(&self, message: &[u8]) -> Option<String> {
-        let payload = message_parts(message).ok()?.1.split('.').nth(1)?;
-        let claims: Claims = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload).ok()?).ok()?;
+        let claims = unverified_claims(message_parts(message).ok()?.1)?;
         claims.get(&self.settings.subject_claim)?.as_str().map(str::to_owned)
     }
 
@@ -221,7 +243,7 @@ impl TokenVerifier {
         let claims = match &self.settings.signed {
             None => unsigned_claims(token)?,
             Some(signed) => {
-                let claims = self.signed_claims(token)?;
+                let claims = self.signed_claims(token, now)?;
                 check_service(&claims, signed)?;
                 claims
             }
@@ -229,7 +251,7 @@ impl TokenVerifier {
         Ok(self.user(&claims, now.unix_ms() as f64 / 1000.0)?)
     }
 
-    fn signed_claims(&self, token: &str) -> Result<Claims, LoginFailure> {
+    fn signed_claims(&self, token: &str, now: Wall) -> Result<Claims, LoginFailure> {
         let header = decode_header(token).map_err(|error| match (error.kind(), unsigned_claims(token)) {
             (_, Ok(_)) => TokenError::Unsigned,
             (ErrorKind::Json(_), Err(TokenError::Signed)) => TokenError::Algorithm,
@@ -239,7 +261,11 @@ impl TokenVerifier {
         // These claims are checked below, with the clock of this node.
         (validation.validate_exp, validation.validate_aud) = (false, false);
         validation.required_spec_claims.clear();
-        let keys = self.keys.find(header.kid.as_deref())?;
+        // The time of issue is rounded down to seconds.
+        let issued_by =
+            || Some(unverified_claims(token)?.get("iat")?.as_f64()?.clamp(0.0, 1e12) as i64 * 1000 + 1000);
+        let age = || issued_by().map_or(Duration::MAX, |time| now.since(Wall::from_unix_ms(time)));
+        let keys = self.keys.find(header.kid.as_deref(), age)?;
         let verified = keys.iter().find_map(|key| {
             let key = DecodingKey::from_jwk(key).ok()?;
             decode::<Claims>(token, &key, &validation).ok()
@@ -274,9 +300,51 @@ impl TokenVerifier {
         let subject = &self.settings.subject_claim;
         let name = claims.get(subject).and_then(Value::as_str).filter(|name| !name.trim().is_empty());
         // A billion seconds are thirty years.
-        let lifetime = Duration::from_secs_f64((expires_at - now).clamp(0.001, 1e9));
-        Ok(TokenUser { name: name.ok_or_else(|| wrong(subject))?.to_owned(), lifetime })
+        let lifetime = Duration::from_secs_f64((expires_at - now).clamp(0.0, 1e9)).max(EXPIRED_LIFETIME);
+        let name = name.ok_or_else(|| TokenError::Name(subject.clone()))?.to_owned();
+        let groups = self.settings.groups_claim.as_ref().map(|claim| groups_in(claims, claim));
+        Ok(TokenUser { name, groups: groups.transpose()?.unwrap_or_default(), lifetime })
     }
+}
+
+/// Fails unless all groups are known: without one of them, the user would escape its Deny ACLs.
+fn groups_in(claims: &Claims, claim: &str) -> Result<UserGroups, TokenError> {
+    // Entra ID refers to a list elsewhere (OpenID Connect Core, 5.6.2), or only says that there is one.
+    let is_elsewhere = claims.get("_claim_names").is_some_and(|names| names.get(claim).is_some());
+    if is_elsewhere || claim == "groups" && claims.get("hasgroups").is_some_and(|it| *it != false) {
+        return Err(TokenError::OmittedGroups(claim.into()));
+    }
+    let malformed = || TokenError::MalformedGroups(claim.into());
+    let names = match nested_claim(claims, claim).ok_or_else(malformed)? {
+        [Value::Array(names)] => names,
+        one_or_none => one_or_none,
+    };
+    let names = names.iter().map(|name| name.as_str().map(str::to_owned)).collect::<Option<Vec<_>>>();
+    Ok(names.ok_or_else(malformed)?.into())
+}
+
+/// The value at a path, if there is one. `None` if the path leads through something other than an object. A name may
+/// itself contain dots, as the URLs in Auth0's tokens do, so the longest one counts.
+fn nested_claim<'a>(claims: &'a Claims, path: &str) -> Option<&'a [Value]> {
+    if let Some(value) = claims.get(path) {
+        return Some(std::slice::from_ref(value));
+    }
+    let mut dots = path.rmatch_indices('.');
+    match dots.find_map(|(at, _)| Some((claims.get(&path[..at])?, &path[at + 1..]))) {
+        Some((inner, rest)) => nested_claim(inner.as_object()?, rest),
+        None => Some(&[]),
+    }
+}
+
+/// The claims of a JSON Web Token, which are not verified.
+pub fn unverified_claims(token: &str) -> Option<Map<String, Value>> {
+    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?).ok()
+}
+
+/// The first message of a client.
+pub fn bearer_message(token: &str, extensions: &BTreeMap<String, String>) -> Vec<u8> {
+    let extensions = String::from_iter(extensions.iter().map(|(name, value)| format!("{name}={value}\u{1}")));
+    format!("n,,\u{1}auth=Bearer {token}\u{1}{extensions}\u{1}").into_bytes()
 }
 
 /// The authorization id and the token in a message: `n,[a=authorization id],` and fields that end with 0x01 each. The
@@ -314,10 +382,11 @@ fn check_service(claims: &Claims, signed: &SignedTokens) -> Result<(), TokenErro
         Some(audience) => is_expected(audience),
         None => false,
     };
+    let found = |name: &str| claims.get(name).map_or("missing".into(), Value::to_string);
     if signed.issuer.is_some() && claims.get("iss").and_then(Value::as_str) != signed.issuer.as_deref() {
-        return Err(TokenError::Issuer);
+        return Err(TokenError::Issuer(found("iss")));
     }
-    if is_for_us || signed.audiences.is_none() { Ok(()) } else { Err(TokenError::Audience) }
+    if is_for_us || signed.audiences.is_none() { Ok(()) } else { Err(TokenError::Audience(found("aud"))) }
 }
 
 /// The claims of a token with the algorithm `none`.
@@ -356,8 +425,14 @@ mod tests {
             trust_store: None,
             audiences: Some(vec!["drave".into()]),
             issuer: Some("https://issuer".into()),
+            console: None,
         });
-        TokenSettings { signed, subject_claim: "sub".into(), clock_skew: Duration::from_secs(30) }
+        TokenSettings {
+            signed,
+            subject_claim: "sub".into(),
+            groups_claim: None,
+            clock_skew: Duration::from_secs(30),
+        }
     }
 
     #[test]
@@ -398,7 +473,7 @@ mod tests {
     }
 
     fn message(token: &str) -> Vec<u8> {
-        format!("n,,\u{1}auth=Bearer {token}\u{1}\u{1}").into_bytes()
+        bearer_message(token, &BTreeMap::new())
     }
 
     fn log_in(verifier: &TokenVerifier, token: &str) -> Result<TokenUser, LoginFailure> {
@@ -421,15 +496,15 @@ mod tests {
         }
         let claim = |name: &str| TokenError::Claim(name.into());
         let refused = [
-            (json!({"aud": "other"}), TokenError::Audience),
-            (json!({"aud": null}), TokenError::Audience),
-            (json!({"iss": "https://another"}), TokenError::Issuer),
+            (json!({"aud": "other"}), TokenError::Audience(r#""other""#.into())),
+            (json!({"aud": null}), TokenError::Audience("null".into())),
+            (json!({"iss": "https://issuer/"}), TokenError::Issuer(r#""https://issuer/""#.into())),
             (json!({"exp": NOW - 30}), TokenError::Expired(30)),
             (json!({"exp": "never"}), claim("exp")),
             (json!({"iat": null}), claim("iat")),
             (json!({"nbf": NOW + 31}), TokenError::TooEarly(31, "nbf")),
-            (json!({"sub": ""}), claim("sub")),
-            (json!({"sub": 7}), claim("sub")),
+            (json!({"sub": ""}), TokenError::Name("sub".into())),
+            (json!({"sub": 7}), TokenError::Name("sub".into())),
         ];
         for (changed, why) in refused {
             let outcome = log_in(&verifier, &token(&private, "1", &claims(&changed)));
@@ -444,6 +519,68 @@ mod tests {
         let forged = token(&other, "1", &claims(&json!({})));
         assert_eq!(log_in(&verifier, &forged), Err(TokenError::Signature.into()));
         assert_eq!(log_in(&verifier, "x.y.z"), Err(TokenError::Malformed.into()));
+    }
+
+    #[tokio::test]
+    async fn the_access_tokens_of_common_providers_log_in_with_their_groups() {
+        let (private, public) = key("1");
+        let keys = Arc::new(TokenKeys::default());
+        keys.replace(json!({"keys": [public]}).to_string().as_bytes()).unwrap();
+        let keycloak = json!({"sub": "f6e1", "typ": "Bearer", "azp": "cli", "aud": ["drave", "account"],
+            "preferred_username": "al", "realm_access": {"roles": ["hr"]}, "resource_access": {"account": {"roles": []}}});
+        let entra = json!({"sub": "AAAk", "ver": "2.0", "aud": "drave", "nbf": NOW, "tid": "72f9", "scp": "use",
+            "preferred_username": "al", "groups": ["93e8f556-8661-4955-87b6-890bc043c30f"], "roles": ["hr"]});
+        let okta = json!({"ver": 1, "aud": "drave", "cid": "0oa1", "uid": "00u1", "scp": ["openid"], "groups": ["hr"]});
+        let auth0 = json!({"sub": "auth0|65a1", "aud": ["drave", "https://issuer/userinfo"], "scope": "openid",
+            "https://example.com/name": "al", "https://example.com/groups": ["hr"]});
+        for (shape, name, groups) in [
+            (keycloak, "preferred_username", "realm_access.roles"),
+            (entra, "preferred_username", "roles"),
+            (okta, "sub", "groups"),
+            (auth0, "https://example.com/name", "https://example.com/groups"),
+        ] {
+            let own = TokenSettings {
+                subject_claim: name.into(),
+                groups_claim: Some(groups.into()),
+                ..settings(true)
+            };
+            let user = log_in(&TokenVerifier::new(own, keys.clone()), &token(&private, "1", &claims(&shape)))
+                .unwrap();
+            assert_eq!((&*user.name, Vec::from(user.groups)), ("al", vec!["hr".to_owned()]), "{shape}");
+        }
+    }
+
+    #[test]
+    fn groups_are_read_whole_or_the_login_fails() {
+        let (malformed, omitted) = (Err("neither a string nor"), Err("too many groups"));
+        for (claim, claims, expected) in [
+            ("groups", json!({"groups": ["Everyone", "hr, shop"]}), Ok(vec!["Everyone", "hr, shop"])),
+            ("groups", json!({"groups": "/shop/team a"}), Ok(vec!["/shop/team a"])),
+            ("groups", json!({"groups": []}), Ok(vec![])),
+            ("groups", json!({"Groups": ["hr"]}), Ok(vec![])),
+            ("realm_access.roles", json!({"realm_access": {"roles": ["hr"]}}), Ok(vec!["hr"])),
+            ("realm_access.roles", json!({"realm_access": {}}), Ok(vec![])),
+            (
+                "resource_access.a.b.roles",
+                json!({"resource_access": {"a": {}, "a.b": {"roles": "hr"}}}),
+                Ok(vec!["hr"]),
+            ),
+            ("https://example.com/groups", json!({"https://example.com/groups": ["hr"]}), Ok(vec!["hr"])),
+            ("roles", json!({"roles": ["hr"], "_claim_names": {"groups": "src1"}}), Ok(vec!["hr"])),
+            ("groups", json!({"groups": ["hr", 7]}), malformed.clone()),
+            ("groups", json!({"groups": [["hr"]]}), malformed.clone()),
+            ("groups", json!({"groups": null}), malformed.clone()),
+            ("groups", json!({"groups": {"hr": true}}), malformed.clone()),
+            ("realm_access.roles", json!({"realm_access": ["hr"]}), malformed),
+            ("groups", json!({"_claim_names": {"groups": "src1"}}), omitted.clone()),
+            ("groups", json!({"hasgroups": true}), omitted),
+        ] {
+            let found = groups_in(claims.as_object().unwrap(), claim).map(Vec::<String>::from);
+            match expected {
+                Ok(names) => assert_eq!(found.unwrap(), names, "{claims}"),
+                Err(why) => assert!(found.unwrap_err().to_string().contains(why), "{claims}"),
+            }
+        }
     }
 
     #[test]
@@ -483,17 +620,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_unknown_key_is_looked_up_once_a_minute() {
+    async fn a_key_is_unknown_only_if_a_read_after_the_issue_of_its_token_lacks_it() {
         let (_, old) = key("1");
         let (private, new) = key("2");
         let keys = Arc::new(TokenKeys::default());
         let verifier = TokenVerifier::new(settings(true), keys.clone());
-        let token = token(&private, "2", &claims(&json!({})));
+        let [token, fresh] = [NOW - 2, NOW].map(|time| token(&private, "2", &claims(&json!({"iat": time}))));
         assert_eq!(log_in(&verifier, &token), Err(LoginFailure::Unavailable), "no key has been read");
         keys.wanted.notified().await;
         keys.replace(json!({"keys": [old]}).to_string().as_bytes()).unwrap();
         assert_eq!(log_in(&verifier, &token), Err(TokenError::UnknownKey.into()));
-        tokio::time::advance(MIN_REFRESH).await;
+        assert_eq!(log_in(&verifier, &fresh), Err(LoginFailure::Unavailable));
+        tokio::time::advance(KNOWN_ABSENCE).await;
         assert_eq!(log_in(&verifier, &token), Err(LoginFailure::Unavailable));
         keys.wanted.notified().await;
         keys.replace(json!({"keys": [new]}).to_string().as_bytes()).unwrap();

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::change::{Change, ConfigRemoved, ConfigSet};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
-use crate::principals::{ConfigRequester, with_principals, without_principals};
+use crate::principals::{PresentUser, with_principals, without_principals};
 use common::types::{BrokerId, ErrorCode};
 use config::{self, BrokerConfig, FilterMistake, InvalidSetting, ListChange, Overrides, SHARE_FILTER, Scope};
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct AlterConfigs {
     /// Only return the result, without changes.
     pub validate_only: bool,
     /// `None` for a command of the broker itself.
-    pub requester: Option<ConfigRequester>,
+    pub requester: Option<PresentUser>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub struct ReplaceConfigs {
     /// Only return the result, without changes.
     pub validate_only: bool,
     /// `None` for a command of the broker itself.
-    pub requester: Option<ConfigRequester>,
+    pub requester: Option<PresentUser>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -136,7 +136,7 @@ impl ResourceUpdate for ResourceValues {
 /// Determines the requested values of each resource, and the changes that set them.
 fn decide_each<T: ResourceUpdate>(
     items: &[T],
-    requester: Option<&ConfigRequester>,
+    requester: Option<&PresentUser>,
     validate_only: bool,
     image: &MetadataImage,
     inputs: &Inputs<'_>,

@@ -12,7 +12,7 @@ use super::{ApiError, Command, Decision, Inputs, ItemResult, coordinator_topics,
 use crate::change::{Change, ConfigSet, PartitionChanged, TopicCreated};
 use crate::default_replication_factor;
 use crate::image::{ConfigResource, MetadataImage};
-use crate::principals::{ConfigRequester, with_principals};
+use crate::principals::{PresentUser, with_principals};
 use common::types::{BrokerId, ErrorCode, Uuid};
 use config::Overrides;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ pub struct CreateTopics {
     /// Only return the result, without changes.
     pub validate_only: bool,
     /// `None` for a command of the broker itself.
-    pub requester: Option<ConfigRequester>,
+    pub requester: Option<PresentUser>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -141,7 +141,7 @@ impl PlacementContext {
 
 fn create(
     topic: &NewTopic,
-    requester: Option<&ConfigRequester>,
+    requester: Option<&PresentUser>,
     context: &mut PlacementContext,
     inputs: &mut Inputs<'_>,
 ) -> ItemResult<CreatedTopic> {

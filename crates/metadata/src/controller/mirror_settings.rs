@@ -59,7 +59,7 @@ impl MirrorEditor<'_> {
         let replace = ReplaceConfigs {
             resources: vec![ResourceValues { resource: resource.clone(), values: as_values(merged.clone()) }],
             validate_only: false,
-            requester: Some(self.definition()?.owner.clone()),
+            requester: Some(self.definition()?.owner.clone().into()),
         };
         let (mut changes, mut answers) = replace.decide(self.image, inputs)?;
         answers.remove(0).1?;

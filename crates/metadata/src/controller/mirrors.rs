@@ -320,7 +320,7 @@ impl MirrorEditor<'_> {
         let create = CreateTopics {
             topics: vec![topic],
             validate_only: false,
-            requester: Some(definition.owner.clone()),
+            requester: Some(definition.owner.clone().into()),
         };
         let (mut changes, mut answers) = create.decide(self.image, inputs)?;
         inputs.seed = inputs.seed.wrapping_add(partitions as u64);

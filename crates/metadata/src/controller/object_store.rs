@@ -128,7 +128,8 @@ impl Command for CreateFromBackup {
         let resource = ConfigResource::topic(&topic.name);
         let records = topic.configs.extract_if(.., |(key, _)| queue_records::is_record(key));
         let records = Overrides::from_iter(records.filter_map(|(key, value)| Some((key, value?))));
-        let create = CreateTopics { topics: vec![topic], validate_only, requester };
+        let create =
+            CreateTopics { topics: vec![topic], validate_only, requester: requester.map(Into::into) };
         let (mut changes, answers) =
             create.decide(image, &mut Inputs { fresh_id: &mut || origin.topic, ..*inputs })?;
         for change in &mut changes {

@@ -10,8 +10,8 @@ use super::draft::Draft;
 use super::{ApiError, Command, CreateTopics, Decision, Inputs, ItemResult, Policy};
 use crate::change::{AclResourceType, Change, ConfigRemoved, ConfigSet, Operation};
 use crate::features::records_queues;
-use crate::image::{AclRequester, AclVerdict, ConfigResource, MetadataImage, ResourceKind};
-use crate::principals::{ConfigRequester, copy_target};
+use crate::image::{AclVerdict, ConfigResource, MetadataImage, ResourceKind};
+use crate::principals::{PresentUser, copy_target};
 use crate::queue_records::{OWNERS, PartOwner, SAVED};
 use common::types::{ErrorCode, Uuid};
 use config::{Overrides, RedrivePolicy};
@@ -119,17 +119,17 @@ pub(super) fn follow(
 #[derive(Clone, Copy)]
 pub(super) struct AclUser<'a> {
     /// `None` for the broker itself.
-    pub requester: Option<&'a ConfigRequester>,
+    pub requester: Option<&'a PresentUser>,
     pub policy: &'a Policy,
 }
 
 impl AclUser<'_> {
     fn may(self, image: &MetadataImage, operation: Operation, kind: AclResourceType, name: &str) -> bool {
-        let Some(ConfigRequester { principal, host }) = self.requester else { return true };
-        let verdict = image.acls.check(kind, name, AclRequester { principal, host, operation });
+        let Some(user) = self.requester else { return true };
+        let verdict = image.acls.check(kind, name, user.asking(operation));
         let is_exempt = match &self.policy.config.security.authorizer {
             Some(settings) => {
-                settings.super_users.contains(principal)
+                settings.super_users.contains(&user.principal)
                     || settings.allows_without_acl && verdict == AclVerdict::NoAcls
             }
             // The brokers may have an authorizer nevertheless.

@@ -424,9 +424,11 @@ fn token_commands_keep_their_bytes() {
 
 #[test]
 fn the_requester_follows_the_other_fields() {
-    let requester = Some(ConfigRequester { principal: "User:a".into(), host: "::1".into() });
+    let requester = Some(ConfigRequester { principal: "User:a".into(), host: "::1".into() }.into());
     let command = AlterConfigs { resources: vec![], validate_only: false, requester };
-    assert_eq!(encoded(&command), b"\0\0\x01\x06User:a\x03::1");
+    let without_groups = b"\0\0\x01\x06User:a\x03::1";
+    assert_eq!(encoded(&command), [&without_groups[..], &[0]].concat());
+    assert_eq!(read(without_groups), Some(command));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::change::{
     AclBinding, AclPattern, AclPatternType, AclPermission, AclResourceType, AclRule, Operation,
 };
-use common::types::{AclHost, HostRange, unmatchable_acl};
+use common::types::{AclHost, GROUP_PRINCIPAL, HostRange, UserGroups, unmatchable_acl};
 use rpds::{HashTrieMapSync, RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -12,12 +12,18 @@ use std::sync::Arc;
 
 /// The name that stands for all resources of a type.
 const ANY_NAME: &str = "*";
-const ANY_PRINCIPAL: &str = "User:*";
+pub const ANY_PRINCIPAL: &str = "User:*";
 const ANY_HOST: &str = "*";
 
-/// The rules of one pattern, by principal. There is at least one. A rule has a range if its host is an
-/// [`AclHost::Range`] that is in effect.
-type PatternRules = RedBlackTreeMapSync<String, PrincipalRules>;
+/// The rules of one pattern. There is at least one.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct PatternRules {
+    by_principal: RedBlackTreeMapSync<String, PrincipalRules>,
+    /// The groups among the principals, so that a check need not look up each group of its user.
+    groups: UserGroups,
+}
+
+/// A rule has a range if its host is an [`AclHost::Range`] that is in effect.
 type PrincipalRules = BTreeMap<AclRule, Option<HostRange>>;
 
 /// Rules by name or prefix. The hasher is not random, so that equal images have equal snapshots.
@@ -47,9 +53,17 @@ struct ResourceRules {
 #[derive(Clone, Copy, Debug)]
 pub struct AclRequester<'a> {
     pub principal: &'a str,
+    pub groups: &'a UserGroups,
     /// The IP address as text.
     pub host: &'a str,
     pub operation: Operation,
+}
+
+impl<'a> AclRequester<'a> {
+    /// A user without groups.
+    pub fn alone(principal: &'a str, host: &'a str, operation: Operation) -> AclRequester<'a> {
+        AclRequester { principal, groups: UserGroups::none(), host, operation }
+    }
 }
 
 /// The result of a check.
@@ -75,11 +89,15 @@ impl AclsImage {
             if verdict == AclVerdict::NoAcls {
                 verdict = AclVerdict::NoMatch;
             }
-            for rule in rules_for(requester, rules).filter(|rule| rule.applies(requester)) {
-                match rule.permission {
-                    AclPermission::Deny => return AclVerdict::Denied,
-                    AclPermission::Allow => verdict = AclVerdict::Allowed,
+            let is_denied = rules.any_for(requester, |rule| {
+                let applies = rule.applies(requester);
+                if applies {
+                    verdict = AclVerdict::Allowed;
                 }
+                applies && rule.permission == AclPermission::Deny
+            });
+            if is_denied {
+                return AclVerdict::Denied;
             }
         }
         verdict
@@ -90,7 +108,7 @@ impl AclsImage {
     pub fn allows_any(&self, resource: AclResourceType, requester: AclRequester<'_>) -> bool {
         let rules = self.of(resource);
         let has = |rules: &PatternRules, permission| {
-            rules_for(requester, rules).any(|rule| rule.permission == permission && rule.is_for(requester))
+            rules.any_for(requester, |rule| rule.permission == permission && rule.is_for(requester))
         };
         let denies =
             |all: &Rules, name: &str| all.get(name).is_some_and(|rules| has(rules, AclPermission::Deny));
@@ -101,7 +119,8 @@ impl AclsImage {
             let ends = rules.prefix_lengths.keys().take_while(|len| **len <= name.len());
             ends.filter_map(|len| name.get(..*len)).any(|prefix| denies(&rules.prefixed, prefix))
         };
-        let own = [requester.principal, ANY_PRINCIPAL].into_iter().flat_map(|it| rules.patterns_of(it));
+        let own = [requester.principal, ANY_PRINCIPAL].into_iter().chain(requester.groups.principals());
+        let own = own.flat_map(|it| rules.patterns_of(it));
         own.filter(|(_, _, rules)| has(rules, AclPermission::Allow)).any(|(kind, name, _)| match kind {
             AclPatternType::Literal => {
                 name == ANY_NAME || !denies(&rules.literal, name) && !has_denied_prefix(name)
@@ -126,11 +145,11 @@ impl AclsImage {
     }
 
     /// The ACLs with a principal or a host that no client can have.
-    pub fn unmatchable(&self) -> impl Iterator<Item = AclBinding> + '_ {
-        self.select(|rule, _| unmatchable_acl(&rule.principal, &rule.host).is_some())
+    pub fn unmatchable(&self, has_groups: bool) -> impl Iterator<Item = AclBinding> + '_ {
+        self.select(move |rule, _| unmatchable_acl(&rule.principal, &rule.host, has_groups).is_some())
     }
 
-    fn select(&self, is_wanted: fn(&AclRule, bool) -> bool) -> impl Iterator<Item = AclBinding> + '_ {
+    fn select(&self, is_wanted: impl Fn(&AclRule, bool) -> bool + Copy) -> impl Iterator<Item = AclBinding> {
         AclResourceType::ALL.iter().flat_map(move |resource| {
             let rules = self.of(*resource);
             let all =
@@ -139,6 +158,7 @@ impl AclsImage {
                 all.iter().flat_map(move |(name, rules)| {
                     let pattern = move || AclPattern { resource: *resource, kind, name: name.clone() };
                     let rules = rules
+                        .by_principal
                         .values()
                         .flatten()
                         .filter(move |(rule, range)| is_wanted(rule, range.is_some()));
@@ -181,7 +201,7 @@ impl AclsImage {
 
     fn get(&self, acl: &AclBinding) -> Option<&Option<HostRange>> {
         let rules = self.of(acl.pattern.resource).of_kind(acl.pattern.kind).get(&acl.pattern.name);
-        rules?.get(&acl.rule.principal)?.get(&acl.rule)
+        rules?.by_principal.get(&acl.rule.principal)?.get(&acl.rule)
     }
 
     pub(super) fn add(&mut self, acl: &AclBinding) {
@@ -219,17 +239,24 @@ impl AclsImage {
         let known = map.get_mut(&pattern.name).map(std::mem::take);
         let was_known = known.is_some();
         let mut rules = known.unwrap_or_default();
-        let mut own = rules.get_mut(&rule.principal).map(std::mem::take).unwrap_or_default();
+        let mut own = rules.by_principal.get_mut(&rule.principal).map(std::mem::take).unwrap_or_default();
         change(&mut own);
         let indexed = (rule.principal.clone(), pattern.name.clone(), pattern.kind);
+        let is_group = rule.principal.starts_with(GROUP_PRINCIPAL);
         if own.is_empty() {
-            rules.remove_mut(&rule.principal);
+            if is_group {
+                rules.groups.remove(&rule.principal);
+            }
+            rules.by_principal.remove_mut(&rule.principal);
             all.by_principal.remove_mut(&indexed);
         } else {
-            rules.insert_mut(rule.principal.clone(), own);
+            if is_group {
+                rules.groups.insert(&rule.principal);
+            }
+            rules.by_principal.insert_mut(rule.principal.clone(), own);
             all.by_principal.insert_mut(indexed);
         }
-        let is_known = !rules.is_empty();
+        let is_known = !rules.by_principal.is_empty();
         if is_known {
             map.insert_mut(pattern.name.clone(), rules)
         } else {
@@ -242,16 +269,24 @@ impl AclsImage {
     }
 }
 
-/// The rules for the requester's principal or for all principals, and for its address.
-fn rules_for<'a>(requester: AclRequester<'a>, rules: &'a PatternRules) -> impl Iterator<Item = &'a AclRule> {
-    let own = [requester.principal, ANY_PRINCIPAL].into_iter().filter_map(|principal| rules.get(principal));
-    own.flatten().filter_map(move |(rule, range)| {
-        let matches = match range {
-            Some(range) => range.contains(requester.host),
-            None => rule.host == ANY_HOST || rule.host == requester.host,
+impl PatternRules {
+    /// Visits the rules for the requester, its groups and all users, and for its address, until one is found.
+    #[inline]
+    fn any_for(&self, requester: AclRequester<'_>, mut is_found: impl FnMut(&AclRule) -> bool) -> bool {
+        let mut of_principal = |principal: &str| {
+            let Some(own) = self.by_principal.get(principal) else { return false };
+            own.iter().any(|(rule, range)| {
+                let matches = match range {
+                    Some(range) => range.contains(requester.host),
+                    None => rule.host == ANY_HOST || rule.host == requester.host,
+                };
+                matches && is_found(rule)
+            })
         };
-        matches.then_some(rule)
-    })
+        of_principal(requester.principal)
+            || of_principal(ANY_PRINCIPAL)
+            || !requester.groups.is_empty() && requester.groups.shared_with(&self.groups).any(of_principal)
+    }
 }
 
 fn rules_of<'a>(
@@ -260,7 +295,7 @@ fn rules_of<'a>(
     host: Option<&'a str>,
 ) -> impl Iterator<Item = &'a AclRule> {
     let bound = principal.map_or(Bound::Unbounded, Bound::Included);
-    rules.range::<str, _>((bound, bound)).flat_map(move |(principal, own)| {
+    rules.by_principal.range::<str, _>((bound, bound)).flat_map(move |(principal, own)| {
         let first = host.map(|host| AclRule {
             principal: principal.clone(),
             host: host.to_owned(),
@@ -334,6 +369,11 @@ impl AclRule {
         self.permission == AclPermission::Allow && AclHost::parse(&self.host).range().is_some()
     }
 
+    /// Whether the rule allows an operation, perhaps by implication.
+    pub fn allows(&self, operation: Operation) -> bool {
+        self.permission == AclPermission::Allow && self.applies(AclRequester::alone("", "", operation))
+    }
+
     fn is_for(&self, requester: AclRequester<'_>) -> bool {
         [Operation::All, requester.operation].contains(&self.operation)
     }
@@ -369,7 +409,7 @@ mod tests {
         let parts = (
             any::<bool>(),
             NAME,
-            prop::sample::select(vec!["User:a", "User:b", ANY_PRINCIPAL]),
+            prop::sample::select(vec!["User:a", "User:b", "Group:a", "Group:b", ANY_PRINCIPAL]),
             prop::sample::select(vec![ANY_HOST, "1.1.1.1"]),
             prop::sample::select(operations.to_vec()),
             any::<bool>(),
@@ -399,7 +439,7 @@ mod tests {
         let decides = |permission| {
             matching
                 .iter()
-                .filter(|acl| acl.rule.principal != "User:b")
+                .filter(|acl| !["User:b", "Group:a"].contains(&&*acl.rule.principal))
                 .any(|acl| acl.rule.permission == permission && acl.rule.applies(requester))
         };
         if matching.is_empty() {
@@ -436,7 +476,8 @@ mod tests {
             list.sort();
             prop_assert_eq!(&found, &list);
             for operation in [Operation::Read, Operation::Describe, Operation::Write] {
-                let requester = AclRequester { principal: "User:a", host: "1.1.1.1", operation };
+                let groups = &vec!["b".to_owned(), "c".to_owned()].into();
+                let requester = AclRequester { principal: "User:a", groups, host: "1.1.1.1", operation };
                 let verdict = image.check(AclResourceType::Topic, &name, requester);
                 prop_assert_eq!(verdict, expected(&list, &name, requester), "{:?}", list);
             }
@@ -462,7 +503,7 @@ mod tests {
         for (acls, expected) in cases {
             let mut image = AclsImage::default();
             acls.iter().for_each(|text| image.add(&acl(text)));
-            let requester = AclRequester { principal: "User:a", host: "h", operation: Operation::Write };
+            let requester = AclRequester::alone("User:a", "h", Operation::Write);
             assert_eq!(image.allows_any(AclResourceType::Topic, requester), expected, "{acls:?}");
         }
     }
@@ -492,7 +533,7 @@ mod tests {
                 let mut snapshot = vec![];
                 image.write_snapshot(&mut snapshot).unwrap();
                 let acls = MetadataImage::read_snapshot(&snapshot).unwrap().acls;
-                let client = AclRequester { principal: "User:a", host: "::1", operation: Operation::Write };
+                let client = AclRequester::alone("User:a", "::1", Operation::Write);
                 assert_eq!(acls.check(AclResourceType::Topic, "x", client), expected, "{host}");
                 assert_eq!(acls.allows_any(AclResourceType::Topic, client), expected == AclVerdict::Allowed);
                 assert_eq!(acls.inactive().count(), usize::from(expected == AclVerdict::NoMatch));

@@ -15,7 +15,7 @@ mod tokens;
 mod topics;
 mod users;
 
-pub use acls::{AclRequester, AclVerdict, AclsImage};
+pub use acls::{ANY_PRINCIPAL, AclRequester, AclVerdict, AclsImage};
 pub use apply::Inconsistent;
 pub use brokers::Brokers;
 pub use configs::ConfigsImage;

@@ -5,10 +5,10 @@ use crate::{Mirror, MirrorResult, Patterns};
 use common::mirror::{MirrorOptions, NameMatcher};
 use config::has_internal_name;
 use metadata::change::{AclBinding, AclPattern, AclPatternType, AclResourceType, Operation};
+use metadata::image::ANY_PRINCIPAL;
 use std::collections::BTreeSet;
 
 const ANY_NAME: &str = "*";
-const ANY_PRINCIPAL: &str = "User:*";
 
 pub(super) type NameSet = BTreeSet<String>;
 

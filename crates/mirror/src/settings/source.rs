@@ -8,10 +8,8 @@ use host::acls::refusal;
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::features::setting_needs;
-use metadata::image::{AclRequester, ConfigResource, ResourceKind};
-use metadata::principals::{
-    self, ConfigRequester, copy_target, has_same_copies, only_principals, with_unknown_principal,
-};
+use metadata::image::{ConfigResource, ResourceKind};
+use metadata::principals::{self, copy_target, has_same_copies, only_principals, with_unknown_principal};
 use metadata::queue_records;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,7 +118,7 @@ impl Mirror {
     /// copies that the mirror's owner could have configured. A group can read any topic.
     fn may_owner_copy(&self, resource: &ConfigResource, values: &Overrides) -> bool {
         let Ok(definition) = self.definition() else { return true };
-        let (ConfigRequester { principal, host }, image) = (&definition.owner, self.image());
+        let image = self.image();
         let origin = if resource.kind == ResourceKind::Topic { resource.name.as_str() } else { "*" };
         let owners = queue_records::owners(values);
         let letters = owners
@@ -130,7 +128,7 @@ impl Mirror {
         let copies = letters.chain(copy_target(values).map(|target| (origin, target)));
         copies.flat_map(|(from, to)| [(Operation::Read, from), (Operation::Write, to)]).all(
             |(operation, topic)| {
-                let requester = AclRequester { principal, host, operation };
+                let requester = definition.owner.asking(operation);
                 refusal(&self.services.broker.config, &image, requester, AclResourceType::Topic, topic)
                     .is_none()
             },

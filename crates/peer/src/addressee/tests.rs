@@ -1,7 +1,7 @@
 //! Each kind of connection, with an address that leads to the wrong node at first.
 
 use super::*;
-use crate::console_user::{ConsoleUser, introduce};
+use crate::console_user::introduce;
 use crate::peer_client::tests::{request, respond};
 use crate::peer_client::{PeerClient, addressed_frame};
 use crate::quorum_client::{unwrap_request, wrap_response};
@@ -88,8 +88,10 @@ async fn a_fetcher_reconnects() {
 
 #[tokio::test]
 async fn the_console_uses_only_the_right_node() {
-    let (address, user) =
-        (stale_address().await, ConsoleUser { principal: "User:a".into(), host: "h".into() });
+    let (address, user) = (
+        stale_address().await,
+        metadata::principals::ConfigRequester { principal: "User:a".into(), host: "h".into() }.into(),
+    );
     assert_heals(async || {
         let mut dialed = Dialer::default().dial(&address).await?;
         introduce(&mut dialed.stream, &user, &node_2(), &address).await

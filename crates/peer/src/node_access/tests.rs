@@ -44,7 +44,7 @@ impl Controller {
             watch::Sender::new(QuorumStatus { node_id: 1, leader: Some(1), voters, ..Default::default() });
         let controller = Controller { access: NodeAccess::default(), granted: Arc::default(), status };
         let all = controller.granted.clone();
-        let permits = move |principal: &str, _: &str| all.lock().contains(principal);
+        let permits = move |principal: &str, _: &_, _: &str| all.lock().contains(principal);
         controller.access.enforce(Box::new(permits), controller.status.subscribe());
         controller.grant(granted);
         controller

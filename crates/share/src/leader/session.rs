@@ -73,7 +73,7 @@ struct SessionInner {
     turn: usize,
     partitions: BTreeMap<TopicPartition, SessionPartition>,
     active: ActivePartitions,
-    /// The metadata index and the connection with which the permissions for idle partitions were checked.
+    /// The metadata index and the login with which the permissions for idle partitions were checked.
     authorized_with: (u64, u64),
     memory: SessionCharge,
 }
@@ -244,10 +244,10 @@ impl ShareSession {
 
     /// Starts a request for records, which takes over the idle partitions from any earlier one. None remains idle if
     /// its permissions may differ. Both happen under one lock: requests on two connections must not share a turn.
-    pub fn next_turn(&self, metadata_index: u64, connection: u64) -> FetchTurn {
+    pub fn next_turn(&self, metadata_index: u64, login: u64) -> FetchTurn {
         let mut inner = self.inner.lock();
-        if inner.authorized_with != (metadata_index, connection) {
-            inner.authorized_with = (metadata_index, connection);
+        if inner.authorized_with != (metadata_index, login) {
+            inner.authorized_with = (metadata_index, login);
             inner.activate_all();
         }
         inner.turn = inner.turn.wrapping_add(1);

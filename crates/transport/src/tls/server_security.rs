@@ -4,7 +4,7 @@ use super::handshake_config::{IdentityChange, RenewalRefusal, ServerTls, TlsErro
 use super::key_source::{self, KeySourceError};
 use crate::sasl::{KerberosError, SaslServer, TokenKeys};
 use arc_swap::ArcSwapOption;
-use config::security::{ListenerSecurity, MechanismSettings, NameChanges, SignedTokens};
+use config::security::{ListenerSecurity, NameChanges, SignedTokens};
 use std::sync::Arc;
 
 #[derive(Debug, Default)]
@@ -68,8 +68,7 @@ impl ServerSecurity {
     ) -> Result<ServerSecurity, InvalidSecurity> {
         let tls = settings.tls.as_ref().map(ServerTls::new).transpose()?;
         let has_sasl = !settings.mechanisms.is_empty();
-        let signed = |enabled: &MechanismSettings| enabled.tokens.as_ref()?.signed.clone();
-        let signed = settings.mechanisms.iter().find_map(signed);
+        let signed = settings.tokens().and_then(|tokens| tokens.signed.clone());
         let provider = signed.map(|signed| ProviderKeys::open(signed, present)).transpose()?;
         let keys = provider.as_ref().map_or_else(Arc::default, |provider| provider.keys.clone());
         let sasl = has_sasl.then(|| SaslServer::new(settings, keys));

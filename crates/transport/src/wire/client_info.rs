@@ -5,7 +5,7 @@ use crate::sasl::{ANONYMOUS, Login, SaslServer};
 use common::audit::{AuditedClient, HeldLogin};
 use common::metrics::{CONNECTIONS, ConnectionGroup, CountedConnection};
 use common::quota::ClientPace;
-use common::types::Uuid;
+use common::types::{UserGroups, Uuid};
 use std::any::Any;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -46,6 +46,7 @@ type AccessedTopics = Mutex<BTreeSet<(Uuid, bool)>>;
 #[derive(Debug)]
 struct RepresentedUser {
     principal: Arc<str>,
+    groups: UserGroups,
     /// The IP address as text.
     host: String,
 }
@@ -92,16 +93,27 @@ impl ClientInfo {
 
     /// From now on, the requests of this broker are those of a user at an IP address. Returns `false` if it acts for a
     /// user already.
-    pub fn act_for(&self, principal: &str, host: String) -> bool {
-        self.represented.set(Box::new(RepresentedUser { principal: principal.into(), host })).is_ok()
+    pub fn act_for(&self, principal: &str, groups: UserGroups, host: String) -> bool {
+        self.represented.set(Box::new(RepresentedUser { principal: principal.into(), groups, host })).is_ok()
     }
 
     /// The principal of this client, such as `User:alice`.
     pub fn principal(&self) -> Arc<str> {
+        self.user().0
+    }
+
+    /// The principal, and the groups in its token.
+    pub fn user(&self) -> (Arc<str>, UserGroups) {
         if let Some(user) = self.represented.get() {
-            return user.principal.clone();
+            return (user.principal.clone(), user.groups.clone());
         }
-        self.login.as_deref().and_then(Login::principal).unwrap_or_else(|| self.unlogged.clone())
+        let logged_in = self.login.as_deref().and_then(Login::user);
+        logged_in.unwrap_or_else(|| (self.unlogged.clone(), UserGroups::default()))
+    }
+
+    /// The permissions of a client stay the same while this id and the metadata do. A new token can have other groups.
+    pub fn login_id(&self) -> u64 {
+        self.login.as_deref().map_or(self.id, Login::id)
     }
 
     /// The client as the audit log names it.

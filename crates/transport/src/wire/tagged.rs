@@ -4,6 +4,8 @@ use bytes::Bytes;
 
 /// A field of ApiVersions, without a value. The response repeats it if the node has no authorizer.
 pub const PERMITS_ALL: i32 = 10_000;
+/// A field of ApiVersions, without a value. In the response it has the client's principal and groups, as a JSON pair.
+pub const OWN_USER: i32 = 10_001;
 /// A field of a partition in ListOffsets. In a request it has offsets, in the response the time of the record at each
 /// of them, or -1.
 pub const RECORD_TIMES: i32 = 10_000;
@@ -141,6 +143,9 @@ pub const OWNER: i32 = 10_002;
 
 /// An empty field of the ShareAcknowledge that closes a session: the member has begun none of its locked records.
 pub const UNSTARTED: i32 = 10_000;
+
+/// A field of the response to CreateDelegationToken, which has no error message: the reason for a refusal.
+pub const TOKEN_REFUSAL: i32 = 10_000;
 
 /// A field of the response to DeleteAcls: a line for each copy of records that the deletion has stopped.
 pub const STOPPED_COPIES: i32 = 10_000;

@@ -6,6 +6,7 @@ mod lists;
 mod mirrors;
 mod nodes;
 mod records;
+mod single_sign_on;
 mod teams;
 
 use super::api::{AUTHORIZER, Visitor, with_console};

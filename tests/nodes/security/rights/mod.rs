@@ -5,6 +5,7 @@
 //! user with all others (`-`).
 
 mod audit;
+mod groups;
 mod private_calls;
 mod requests;
 
@@ -120,11 +121,16 @@ pub fn settings(port: u16) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Creates the ACLs of all users. Returns once they apply.
 fn grant(admin: &mut Wire) {
-    let users = users();
-    let acls: Vec<_> =
-        users.iter().flat_map(|(user, rights)| rights.iter().map(|right| acl(user, right))).collect();
+    create_acls(admin, own_acls());
+}
+
+fn own_acls() -> Vec<AclCreation> {
+    users().iter().flat_map(|(user, rights)| rights.iter().map(|right| acl(user, right))).collect()
+}
+
+/// Returns once they apply.
+fn create_acls(admin: &mut Wire, acls: Vec<AclCreation>) {
     let count = acls.len();
     let answer = admin.call(3, &CreateAclsRequest::default().with_creations(acls));
     assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
@@ -169,13 +175,21 @@ fn await_tokens(admin: &mut Wire) {
 /// The results of all requests at this broker. Of users with one right, and of those that lack one, only results are
 /// listed that the right has changed.
 pub fn results(address: &str, has_kafka_4_4: bool) -> String {
+    results_with(address, has_kafka_4_4, own_acls(), |user| Wire::log_in(address, user, user))
+}
+
+fn results_with(
+    address: &str,
+    has_kafka_4_4: bool,
+    acls: Vec<AclCreation>,
+    log_in: impl Fn(&str) -> Wire,
+) -> String {
     let mut admin = Wire::log_in(address, ADMIN, ADMIN);
     let setup = requests::Setup::create(&mut admin);
-    grant(&mut admin);
+    create_acls(&mut admin, acls);
     let users = users();
     let mut text = String::new();
-    let mut connections: BTreeMap<_, _> =
-        users.keys().map(|user| (user.as_str(), Wire::log_in(address, user, user))).collect();
+    let mut connections: BTreeMap<_, _> = users.keys().map(|user| (user.as_str(), log_in(user))).collect();
     let recorded = requests::all(&setup);
     let first_later = recorded.len();
     let later = requests::of_kafka_4_4(&setup).into_iter().filter(|_| has_kafka_4_4);
@@ -275,9 +289,14 @@ fn rights_have_the_effects_that_they_have_in_kafka() {
     let needs_no_right = |name: &&str| free.contains(name);
     let missing = ROUTES.iter().map(|route| route.name).filter(|name| !expected.contains(name));
     assert_eq!(missing.filter(|name| !needs_no_right(name)).collect::<Vec<_>>(), Vec::<&str>::new());
+    assert_same(&found, &expected);
+}
+
+#[track_caller]
+fn assert_same(found: &str, expected: &str) {
     let by_request = |text: &str| text.split_inclusive("\n").fold(vec![], join_lines);
-    let found = by_request(&found);
-    let expected = by_request(&expected);
+    let found = by_request(found);
+    let expected = by_request(expected);
     let wrong: Vec<_> = found.iter().zip(&expected).filter(|(found, expected)| found != expected).collect();
     let wrong: String =
         wrong.iter().map(|(found, expected)| format!("found {found}expected {expected}")).collect();

@@ -432,7 +432,7 @@ fn streams_group_heartbeat(group: &str, name: &str) -> StreamsGroupHeartbeatRequ
         .with_client_tags(Some(vec![]))
 }
 
-fn share_group_heartbeat(group: &str, name: &str) -> ShareGroupHeartbeatRequest {
+pub fn share_group_heartbeat(group: &str, name: &str) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest::default()
         .with_group_id(GroupId(text(group)))
         .with_member_id(text("member"))

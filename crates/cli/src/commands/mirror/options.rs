@@ -5,7 +5,7 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::parse_size;
 use clap::Args;
 use common::mirror::{MirrorOptions, MirrorSource};
-use config::security::KerberosKeys;
+use config::security::{KerberosKeys, TokenLogin, TokenSource};
 use config::{ClientConfig, Overrides};
 use std::path::PathBuf;
 use transport::sasl::read_keytab;
@@ -129,6 +129,29 @@ fn without_files(mut properties: Overrides) -> Result<MirrorSource, String> {
         }
         Some(_) => {}
         None => properties.retain(|key, _| !key.contains("sasl.kerberos.")),
+    }
+    if security.token.as_ref().is_some_and(|login| matches!(login.source, TokenSource::Person(_))) {
+        return Err(
+            "a mirror cannot use the tokens of drave login: give it client credentials or a token file"
+                .into(),
+        );
+    }
+    match &security.token {
+        Some(login) => {
+            if let Some(store) = login.client().and_then(|client| client.trust_store.as_ref()) {
+                properties.insert(
+                    TokenLogin::TRUSTED.into(),
+                    export_trusted(store).map_err(|error| error.to_string())?,
+                );
+            }
+        }
+        None => {
+            properties.retain(|key, _| !key.starts_with("sasl.oauthbearer.") && key != TokenLogin::TRUSTED)
+        }
+    }
+    // Brokers of 0.8.0 do not know librdkafka's name.
+    if let Some(mechanism) = properties.remove("sasl.mechanisms") {
+        properties.entry("sasl.mechanism".into()).or_insert(mechanism);
     }
     if let Some(tls) = security.tls {
         // Otherwise the brokers use the authorities of their own systems.

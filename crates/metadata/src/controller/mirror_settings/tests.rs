@@ -75,7 +75,7 @@ impl Standby {
         let set = |(key, value)| KeyChange { key, operation: ConfigOperation::Set, value: Some(value) };
         let resources =
             vec![ResourceChanges { resource, changes: values(pairs).into_iter().map(set).collect() }];
-        let command = AlterConfigs { resources, validate_only: false, requester: Some(user(who)) };
+        let command = AlterConfigs { resources, validate_only: false, requester: Some(user(who).into()) };
         self.0.decide(command).unwrap().1.remove(0).1.unwrap();
     }
 

@@ -34,7 +34,7 @@ pub(in crate::controller) fn adopt_existing(image: &MetadataImage, policy: &Poli
                 add_item(draft, letters, OWNERS, &owner(Some(group)));
             }
             if image.configs.queues_listing(group).count() == 1 {
-                names::claim(queue, group, AclUser { requester: Some(&creator), policy }, draft);
+                names::claim(queue, group, AclUser { requester: Some(&creator.into()), policy }, draft);
             }
         }
     }
@@ -43,7 +43,7 @@ pub(in crate::controller) fn adopt_existing(image: &MetadataImage, policy: &Poli
 /// Whether the values have principals that may make the copy.
 fn may_copy(image: &MetadataImage, policy: &Policy, values: &Overrides, source: &str, target: &str) -> bool {
     let has_rights = |principal: ConfigRequester| {
-        let user = AclUser { requester: Some(&principal), policy };
+        let user = AclUser { requester: Some(&principal.into()), policy };
         user.may(image, Operation::Read, AclResourceType::Topic, source)
             && user.may(image, Operation::Write, AclResourceType::Topic, target)
     };

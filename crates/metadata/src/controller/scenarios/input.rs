@@ -546,8 +546,10 @@ fn create_partitions(words: &Words<'_>, items: &[Words<'_>]) -> CreatePartitions
     CreatePartitions { topics: topics.collect(), validate_only: words.has("validate-only") }
 }
 
-fn requester(words: &Words<'_>) -> Option<ConfigRequester> {
-    words.value("by").map(|name| ConfigRequester { principal: format!("User:{name}"), host: "::1".into() })
+fn requester(words: &Words<'_>) -> Option<crate::principals::PresentUser> {
+    words
+        .value("by")
+        .map(|name| ConfigRequester { principal: format!("User:{name}"), host: "::1".into() }.into())
 }
 
 fn resource(item: &Words<'_>) -> ConfigResource {

@@ -42,6 +42,7 @@ async fn serve(listener: TcpListener, tls: ServerTls) {
 
 fn listener(authority: &Authority, port: u16) -> ListenerSecurity {
     let signed = SignedTokens {
+        console: None,
         keys: KeyLocation::Https(format!("https://localhost:{port}/keys").parse().unwrap()),
         refresh: Duration::from_secs(3600),
         retry: (Duration::from_millis(10), Duration::from_millis(10)),
@@ -49,8 +50,12 @@ fn listener(authority: &Authority, port: u16) -> ListenerSecurity {
         audiences: Some(vec!["drave".into()]),
         issuer: Some("issuer".into()),
     };
-    let tokens =
-        TokenSettings { signed: Some(signed), subject_claim: "sub".into(), clock_skew: Duration::ZERO };
+    let tokens = TokenSettings {
+        signed: Some(signed),
+        subject_claim: "sub".into(),
+        groups_claim: Some("realm.groups".into()),
+        clock_skew: Duration::ZERO,
+    };
     let mechanism = MechanismSettings {
         mechanism: Mechanism::OauthBearer,
         max_session: None,

@@ -1,0 +1,92 @@
+//! `drave login` and `drave logout`
+
+use crate::operations::target::{ClusterArgs, ClusterTarget};
+use crate::terminal::error::CommandError;
+use crate::terminal::output::{tell, tell_lines, visible, warn};
+use clap::Args;
+use client::ClientError;
+use config::security::{PersonLogin, TokenSource};
+use std::io::{self, IsTerminal};
+use transport::oauth::{DeviceLogin, ProviderEndpoints, ProviderError, TokenFile, TokenUnavailable};
+
+#[derive(Clone, Debug, Args)]
+pub struct LoginArgs {
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+impl LoginArgs {
+    pub async fn log_in(self) -> Result<(), CommandError> {
+        let login = person(self.cluster.target().await?)?;
+        let failed = |error: TokenUnavailable| failure(login, error);
+        let file = TokenFile::of(login).map_err(failed)?;
+        if !io::stderr().is_terminal() {
+            let why =
+                "drave login needs a terminal; a script uses client credentials or a token file instead";
+            return Err(CommandError::Usage(why.into()));
+        }
+        sign_in(login, &file).await.map_err(failed)?;
+        // The cluster says now if it refuses the token.
+        let user = match self.cluster.connect().await?.own_user().await.ok().flatten() {
+            Some((principal, groups)) if groups.is_empty() => format!(" as {principal}, without groups"),
+            Some((principal, groups)) => format!(" as {principal}, with the groups {}", groups.join(", ")),
+            None => String::new(),
+        };
+        Ok(tell(&format!("signed in to context {}{user}", file.context()))?)
+    }
+
+    pub async fn log_out(self) -> Result<(), CommandError> {
+        let login = person(self.cluster.target().await?)?;
+        let file = TokenFile::of(login).map_err(|error| failure(login, error))?;
+        match file.forget().await {
+            Ok(false) => return Ok(tell(&format!("you were not signed in to context {}", file.context()))?),
+            Ok(true) => {}
+            Err(TokenUnavailable::Provider(why)) => warn(&format!(
+                "warning: the tokens are deleted, but not revoked: {}",
+                visible(&why.to_string())
+            )),
+            Err(error) => return Err(failure(login, error)),
+        }
+        Ok(tell(&format!("signed out of context {}", file.context()))?)
+    }
+}
+
+async fn sign_in(login: &PersonLogin, file: &TokenFile<'_>) -> Result<(), TokenUnavailable> {
+    let provider = ProviderEndpoints::discover(&login.issuer, &login.client).await?;
+    let device = DeviceLogin::begin(&provider, &login.client).await?;
+    let (url, verb) = match &device.verification_uri_complete {
+        Some(url) => (url, "confirm"),
+        None => (&device.verification_uri, "enter"),
+    };
+    // Nobody can sign in without these lines, so a failure to print them ends in an expired code.
+    let _ = tell_lines(&format!(
+        "To sign in, open this page in a browser, and {verb} the code {}:\n  {}\nWaiting for the provider…",
+        visible(&device.user_code),
+        visible(url)
+    ));
+    let tokens = device.tokens(&provider, &login.client).await?;
+    file.save(provider, tokens).await
+}
+
+fn person(target: &ClusterTarget) -> Result<&PersonLogin, CommandError> {
+    match target.config.security.token.as_ref().map(|login| &login.source) {
+        Some(TokenSource::Person(login)) => Ok(login),
+        _ => Err(CommandError::Usage(
+            "this command needs a context whose settings have a SASL security.protocol, sasl.mechanism=OAUTHBEARER, \
+             drave.login.issuer and drave.login.client.id: see drave context add"
+                .into(),
+        )),
+    }
+}
+
+fn failure(login: &PersonLogin, error: TokenUnavailable) -> CommandError {
+    match error {
+        TokenUnavailable::Provider(ProviderError::Unavailable { at, why }) => {
+            ClientError::Unreachable { address: format!("the identity provider at {at}"), why }.into()
+        }
+        TokenUnavailable::Provider(error) => {
+            ClientError::Login { address: login.issuer.clone(), why: error.to_string() }.into()
+        }
+        error => CommandError::Refused(error.to_string()),
+    }
+}
