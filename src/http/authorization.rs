@@ -2,10 +2,10 @@
 
 use super::login::{
     HttpLoginError, LoginMethod, UserListener, Visitor, VisitorCertificate, by_certificate, by_password,
-    client_auth, client_listeners, connect,
+    client_auth, client_listeners, connect, connect_by_token,
 };
 use super::sessions::HttpUser;
-use crate::api::{self, BrokerContext, TokenLoginFailure};
+use crate::api::{BrokerContext, TokenLoginFailure};
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use config::BrokerConfig;
@@ -63,7 +63,9 @@ impl HeaderLogins {
             }
             _ if exposes_secret(node, visitor, header) => ("password", Err(HttpLoginError::Unencrypted)),
             // The mechanism records this login.
-            _ if scheme.eq_ignore_ascii_case("bearer") => return by_token(node, visitor, &listeners, secret),
+            _ if scheme.eq_ignore_ascii_case("bearer") => {
+                return by_token(node, visitor, &listeners, secret).await;
+            }
             LoginMethod::Password if scheme.eq_ignore_ascii_case("basic") => match &basic {
                 Some((user, password)) => {
                     ("password", by_password(node, visitor, &listeners, user, password).await)
@@ -145,18 +147,18 @@ fn basic_credentials(secret: &str) -> Option<(String, String)> {
     text.split_once(':').map(|(user, password)| (user.into(), password.into()))
 }
 
-fn by_token(
+async fn by_token(
     node: &Arc<BrokerContext>,
     visitor: &Visitor,
     listeners: &[UserListener],
     token: &str,
 ) -> Result<Arc<ClientInfo>, HttpLoginError> {
     // The others also want a certificate, which the visitor lacks.
-    let listeners = listeners.iter().filter(|it| it.method != LoginMethod::Certificate);
+    let listeners = Vec::from_iter(listeners.iter().filter(|it| it.method != LoginMethod::Certificate));
     let mut failure = HttpLoginError::NoCredentials;
-    for cx in listeners.map(|it| connect(node, visitor, &it.name)) {
-        match api::log_in_by_token(&cx, "SchemaRegistry", token) {
-            Ok(_) => return Ok(cx.peer),
+    for listener in listeners {
+        match connect_by_token(node, visitor, &listener.name, "SchemaRegistry", token).await {
+            Ok((client, _)) => return Ok(client),
             Err(TokenLoginFailure::Disabled) => {}
             Err(why) => failure = why.into(),
         }

@@ -5,6 +5,7 @@ use crate::api::{self, BrokerContext, Context, Node, TokenLoginFailure};
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use common::audit::{AuditEvent, AuditOutcome, AuditedClient};
 use common::metrics::CONNECTIONS;
+use common::retries::RetryBackoff;
 use config::security::{ClientAuth, ListenerSecurity, Mechanism};
 use config::{BrokerConfig, Secret};
 use hyper::StatusCode;
@@ -14,8 +15,12 @@ use serde_json::json;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::time::Instant;
 use transport::wire::{ClientInfo, RequestHeader};
+
+/// For the provider's new key, after it has rotated its keys.
+const KEY_WAIT: Duration = Duration::from_secs(5);
 
 /// The id of the next client. It counts down, because the ids of Kafka connections count up.
 static NEXT_ID: AtomicU64 = AtomicU64::new(u64::MAX);
@@ -312,6 +317,24 @@ pub(super) fn by_certificate(
         return Err(HttpLoginError::NoCredentials);
     }
     Ok(HttpUser::new(client))
+}
+
+/// Returns the client, and the time until its token expires. The mechanism records the login, for `interface`.
+pub(super) async fn connect_by_token(
+    node: &Arc<BrokerContext>,
+    visitor: &Visitor,
+    listener: &str,
+    interface: &'static str,
+    token: &str,
+) -> Result<(Arc<ClientInfo>, Duration), TokenLoginFailure> {
+    let (deadline, backoff) = (Instant::now() + KEY_WAIT, RetryBackoff::new(Duration::from_millis(20)));
+    loop {
+        let cx = connect(node, visitor, listener);
+        match api::log_in_by_token(&cx, interface, token) {
+            Err(TokenLoginFailure::UnknownKey) if Instant::now() < deadline => backoff.wait().await,
+            outcome => return Ok((cx.peer, outcome?)),
+        }
+    }
 }
 
 pub(super) fn new_client(remote: SocketAddr, listener: &str) -> ClientInfo {

@@ -2,10 +2,9 @@
 //!
 //! The access token logs in as it would at a Kafka listener. Only the refresh token is kept, in this node's memory.
 
-use super::login::{LoginMethod, UserListener, Visitor, connect};
+use super::login::{LoginMethod, UserListener, Visitor, connect_by_token};
 use super::sessions::HttpUser;
-use crate::api::{self, BrokerContext, TokenLoginFailure};
-use common::retries::RetryBackoff;
+use crate::api::{BrokerContext, TokenLoginFailure};
 use config::BrokerConfig;
 use config::security::OAuthClient;
 use std::sync::Arc;
@@ -19,8 +18,6 @@ use transport::wire::ClientInfo;
 const CONSOLE: &str = "Console";
 /// Between two attempts to renew a token.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// For the provider's new key, after it has rotated its keys.
-const KEY_WAIT: Duration = Duration::from_secs(5);
 
 /// Limits the requests to the provider that strangers can cause.
 static SIGN_INS: Semaphore = Semaphore::const_new(8);
@@ -111,14 +108,8 @@ impl SignOnProvider {
         visitor: &Visitor,
         token: &str,
     ) -> Result<(Arc<ClientInfo>, Instant), TokenLoginFailure> {
-        let (deadline, backoff) = (Instant::now() + KEY_WAIT, RetryBackoff::new(Duration::from_millis(20)));
-        loop {
-            let cx = connect(node, visitor, &self.listener);
-            match api::log_in_by_token(&cx, CONSOLE, token) {
-                Err(TokenLoginFailure::UnknownKey) if Instant::now() < deadline => backoff.wait().await,
-                outcome => return Ok((cx.peer, Instant::now() + outcome?.mul_f64(RENEWAL_POINT))),
-            }
-        }
+        let (client, lifetime) = connect_by_token(node, visitor, &self.listener, CONSOLE, token).await?;
+        Ok((client, Instant::now() + lifetime.mul_f64(RENEWAL_POINT)))
     }
 }
 

@@ -243,8 +243,14 @@ impl TokenVerifier {
         let claims = match &self.settings.signed {
             None => unsigned_claims(token)?,
             Some(signed) => {
-                let claims = self.signed_claims(token, now)?;
-                check_service(&claims, signed)?;
+                let claims = self.signed_claims(token, now).map_err(|failure| {
+                    // No new key would help a token of another issuer.
+                    let claims = unverified_claims(token).filter(|_| failure == LoginFailure::Unavailable);
+                    let refusal = claims.and_then(|claims| check_issuer(&claims, signed).err());
+                    refusal.map_or(failure, LoginFailure::from)
+                })?;
+                check_issuer(&claims, signed)?;
+                check_audience(&claims, signed)?;
                 claims
             }
         };
@@ -370,8 +376,19 @@ fn is_supported(key: &Jwk) -> bool {
     !is_p521 && DecodingKey::from_jwk(key).is_ok()
 }
 
-/// Refuses tokens that the issuer made for another service, and tokens of others.
-fn check_service(claims: &Claims, signed: &SignedTokens) -> Result<(), TokenError> {
+fn check_issuer(claims: &Claims, signed: &SignedTokens) -> Result<(), TokenError> {
+    if signed.issuer.is_some() && claims.get("iss").and_then(Value::as_str) != signed.issuer.as_deref() {
+        return Err(TokenError::Issuer(shown_claim(claims, "iss")));
+    }
+    Ok(())
+}
+
+fn shown_claim(claims: &Claims, name: &str) -> String {
+    claims.get(name).map_or("missing".into(), |value| format!("{:.256}", value.to_string()))
+}
+
+/// Refuses tokens that the issuer made for another service.
+fn check_audience(claims: &Claims, signed: &SignedTokens) -> Result<(), TokenError> {
     let is_expected = |audience: &Value| {
         audience
             .as_str()
@@ -382,11 +399,11 @@ fn check_service(claims: &Claims, signed: &SignedTokens) -> Result<(), TokenErro
         Some(audience) => is_expected(audience),
         None => false,
     };
-    let found = |name: &str| claims.get(name).map_or("missing".into(), Value::to_string);
-    if signed.issuer.is_some() && claims.get("iss").and_then(Value::as_str) != signed.issuer.as_deref() {
-        return Err(TokenError::Issuer(found("iss")));
+    if is_for_us || signed.audiences.is_none() {
+        Ok(())
+    } else {
+        Err(TokenError::Audience(shown_claim(claims, "aud")))
     }
-    if is_for_us || signed.audiences.is_none() { Ok(()) } else { Err(TokenError::Audience(found("aud"))) }
 }
 
 /// The claims of a token with the algorithm `none`.
@@ -442,7 +459,8 @@ mod tests {
         let any_issuer = SignedTokens { issuer: None, ..strict.clone() };
         let accepted = |claims: Value| {
             let claims: Claims = serde_json::from_value(claims).unwrap();
-            [&strict, &any_audience, &any_issuer].map(|signed| check_service(&claims, signed).is_ok())
+            [&strict, &any_audience, &any_issuer]
+                .map(|signed| check_issuer(&claims, signed).and(check_audience(&claims, signed)).is_ok())
         };
         assert_eq!(accepted(json!({"iss": "https://issuer", "aud": "other"})), [false, true, false]);
         assert_eq!(accepted(json!({"aud": "drave"})), [false, false, true]);
@@ -636,6 +654,14 @@ mod tests {
         keys.wanted.notified().await;
         keys.replace(json!({"keys": [new]}).to_string().as_bytes()).unwrap();
         assert!(log_in(&verifier, &token).is_ok());
+    }
+
+    #[test]
+    fn a_token_of_another_issuer_does_not_wait_for_a_new_key() {
+        let (private, _) = key("1");
+        let verifier = TokenVerifier::new(settings(true), Arc::default());
+        let foreign = token(&private, "1", &claims(&json!({"iss": "other"})));
+        assert_eq!(log_in(&verifier, &foreign), Err(TokenError::Issuer("\"other\"".into()).into()));
     }
 
     #[test]
