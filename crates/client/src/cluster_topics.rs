@@ -157,6 +157,14 @@ impl ClusterTopic {
         }
     }
 
+    /// `None` if there is no such partition. Fails if it is offline.
+    pub(super) fn leader_of(&self, index: i32) -> Result<Option<i32>, ClientError> {
+        let Ok(at) = self.partitions.binary_search_by_key(&index, |partition| partition.index) else {
+            return Ok(None);
+        };
+        self.partitions[at].leader.map(Some).ok_or_else(|| no_leader(&(self.name.clone(), index)))
+    }
+
     /// The leaders of the partitions that are not offline.
     pub fn known_leaders(&self) -> impl Iterator<Item = (NamedPartition, i32)> {
         let leader = move |partition: &ClusterPartition| {

@@ -2,7 +2,7 @@
 
 use super::cluster::ClusterClient;
 use super::error::ClientError;
-use super::outcomes::ItemOutcomes;
+use super::outcomes::{ItemOutcomes, PartitionOutcomes};
 use bytes::Bytes;
 use common::types::ErrorCode;
 use common::types::NamedPartition;
@@ -12,7 +12,7 @@ use transport::messages::delete_records_request::{DeleteRecordsPartition, Delete
 use transport::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use transport::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use transport::messages::{
-    BrokerId, DeleteRecordsRequest, ListOffsetsRequest, ListOffsetsResponse, TopicName,
+    BrokerId, DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse, TopicName,
 };
 use transport::wire::tagged;
 
@@ -284,45 +284,59 @@ impl ClusterClient {
         &mut self,
         before: &BTreeMap<NamedPartition, i64>,
     ) -> Result<BTreeMap<NamedPartition, i64>, ClientError> {
-        let names: BTreeSet<String> = before.keys().map(|(topic, _)| topic.clone()).collect();
-        let topics = self.topics(&names.into_iter().collect::<Vec<_>>()).await?;
-        let mut leaders = vec![];
-        for topic in &topics {
-            leaders.extend(topic.leaders_of(|index| before.contains_key(&(topic.name.clone(), index)))?);
-        }
-        leaders.sort_by_key(|(_, leader)| *leader);
-        let led = Vec::from_iter(leaders.chunk_by(|a, b| a.1 == b.1));
-        let requests = Vec::from_iter(led.iter().map(|own| (own[0].1, deletion_request(own, before))));
-        let mut starts = BTreeMap::new();
-        let mut outcomes = ItemOutcomes::default();
-        for ((leader, _), response) in requests.iter().zip(self.call_each(i16::MAX, &requests).await) {
-            let response = response.unwrap_or_else(|error| {
-                outcomes.add(format!("broker {leader}"), Err(error));
-                Default::default()
-            });
-            for topic in response.topics {
-                for partition in topic.partitions {
-                    let place = (topic.name.to_string(), partition.partition_index);
-                    if partition.error_code == ErrorCode::PolicyViolation.code() {
-                        outcomes.check(
-                            format!("topic {}", place.0),
-                            partition.error_code,
-                            Some(NOT_DELETABLE),
-                        );
-                    } else {
-                        outcomes.check(
-                            format!("partition {}-{}", place.0, place.1),
-                            partition.error_code,
-                            None,
-                        );
-                    }
-                    starts.insert(place, partition.low_watermark);
-                }
-            }
+        let (mut starts, mut outcomes) = (BTreeMap::new(), ItemOutcomes::default());
+        for (place, start) in self.delete_records_of_each(before).await? {
+            let subject = format!("partition {}-{}", place.0, place.1);
+            outcomes.add(subject, start.map(|start| _ = starts.insert(place, start)));
         }
         outcomes.finish("records deleted")?;
         Ok(starts)
     }
+
+    /// Likewise, with a result for each partition that exists, or whose topic does not.
+    pub async fn delete_records_of_each(
+        &mut self,
+        before: &BTreeMap<NamedPartition, i64>,
+    ) -> Result<PartitionOutcomes<i64>, ClientError> {
+        let mut names = Vec::from_iter(before.keys().map(|(topic, _)| topic.clone()));
+        names.dedup();
+        let (mut leaders, mut starts) = (vec![], PartitionOutcomes::new());
+        for (name, topic) in names.iter().zip(self.each_topic(&names).await?) {
+            for (place, _) in before.range((name.clone(), i32::MIN)..=(name.clone(), i32::MAX)) {
+                match topic.as_ref().map_err(Clone::clone).and_then(|topic| topic.leader_of(place.1)) {
+                    Ok(leader) => leaders.extend(leader.map(|leader| (place.clone(), leader))),
+                    Err(error) => _ = starts.insert(place.clone(), Err(error)),
+                }
+            }
+        }
+        leaders.sort_by_key(|(_, leader)| *leader);
+        let led = Vec::from_iter(leaders.chunk_by(|a, b| a.1 == b.1));
+        let requests = Vec::from_iter(led.iter().map(|own| (own[0].1, deletion_request(own, before))));
+        for (own, response) in led.iter().zip(self.call_each(i16::MAX, &requests).await) {
+            match response {
+                Ok(response) => starts.extend(log_starts(&response)),
+                Err(error) => starts.extend(own.iter().map(|(place, _)| (place.clone(), Err(error.clone())))),
+            }
+        }
+        Ok(starts)
+    }
+}
+
+fn log_starts(response: &DeleteRecordsResponse) -> PartitionOutcomes<i64> {
+    let mut starts = PartitionOutcomes::new();
+    for topic in &response.topics {
+        for partition in &topic.partitions {
+            let (name, index, code) =
+                (topic.name.to_string(), partition.partition_index, partition.error_code);
+            let outcome = if code == ErrorCode::PolicyViolation.code() {
+                ClientError::check(&format!("topic {name}"), code, Some(NOT_DELETABLE))
+            } else {
+                ClientError::check(&format!("partition {name}-{index}"), code, None)
+            };
+            starts.insert((name, index), outcome.map(|()| partition.low_watermark));
+        }
+    }
+    starts
 }
 
 fn no_fields(_: &NamedPartition) -> BTreeMap<i32, Bytes> {
@@ -394,8 +408,12 @@ fn deletion_request(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scripted_broker::{ScriptedRequest, client_of};
+    use crate::scripted_broker::{ScriptedRequest, client_of, client_with_apis};
     use common::types::ErrorCode;
+    use kafka_protocol::messages::ApiKey;
+    use kafka_protocol::messages::delete_records_response::{
+        DeleteRecordsPartitionResult, DeleteRecordsTopicResult,
+    };
     use transport::messages::list_offsets_response::ListOffsetsTopicResponse;
     use transport::wire::text;
 
@@ -437,5 +455,25 @@ mod tests {
             let found = client.offsets_at(&[(place.clone(), 1)], all).await.unwrap();
             assert_eq!(found.map(|offsets| offsets[&place]), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_absent_topic_does_not_prevent_the_deletion_of_other_records() {
+        let mut client = client_with_apis(&[(ApiKey::DeleteRecords, 2)], |request| {
+            let partitions = vec![DeleteRecordsPartitionResult::default().with_low_watermark(7)];
+            let topic = DeleteRecordsTopicResult::default()
+                .with_name(TopicName(text("t")))
+                .with_partitions(partitions);
+            request.respond(&DeleteRecordsResponse::default().with_topics(vec![topic]))
+        })
+        .await;
+        let before =
+            [("absent", 0), ("t", 0), ("t", 1)].map(|(topic, index)| ((topic.to_owned(), index), 7)).into();
+        let starts = client.delete_records_of_each(&before).await.unwrap();
+        let starts =
+            Vec::from_iter(starts.into_values().map(|start| start.map_err(|error| error.to_string())));
+        assert_eq!(starts, [Err("topic absent: does not exist".into()), Ok(7)]);
+        let error = client.delete_records(&before).await.unwrap_err().to_string();
+        assert!(error.contains("records deleted: partition t-0"), "{error}");
     }
 }

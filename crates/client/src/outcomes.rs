@@ -1,9 +1,13 @@
 //! The results of a change to several topics, partitions or groups, each of which can fail on its own.
 
 use super::error::ClientError;
+use common::types::NamedPartition;
+use std::collections::BTreeMap;
 
 /// The number of items that a message names.
 const MAX_NAMED: usize = 10;
+
+pub type PartitionOutcomes<T> = BTreeMap<NamedPartition, Result<T, ClientError>>;
 
 #[derive(Debug, Default)]
 pub struct ItemOutcomes {

@@ -2,7 +2,7 @@
 
 use crate::configs::alterations;
 use crate::topics::{TIMEOUT_MS, claim_field, creatable, create};
-use crate::{ClientError, ClusterClient, ConfigOwner, Destination};
+use crate::{ClientError, ClusterClient, ConfigOwner, DescribedConfig, Destination};
 use common::types::ErrorCode;
 use config::Overrides;
 use kafka_protocol::messages::CreateTopicsRequest;
@@ -37,20 +37,31 @@ impl PlannedResource {
         name: &str,
     ) -> Result<PlannedResource, ClientError> {
         let name = name.to_owned();
-        let described = match cluster.configs(owner, std::slice::from_ref(&name)).await {
-            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => None,
-            described => Some(described?),
-        };
-        let mut found =
-            PlannedResource { exists: described.is_some(), ..PlannedResource::missing(owner, name) };
-        for config in described.into_iter().flatten().flat_map(|(_, configs)| configs) {
+        match cluster.configs(owner, std::slice::from_ref(&name)).await {
+            Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => {
+                Ok(PlannedResource::missing(owner, name))
+            }
+            described => {
+                Ok(PlannedResource::of(owner, name, described?.into_iter().flat_map(|(_, configs)| configs)))
+            }
+        }
+    }
+
+    /// A resource that exists with these settings.
+    pub fn of(
+        owner: ConfigOwner,
+        name: String,
+        configs: impl IntoIterator<Item = DescribedConfig>,
+    ) -> PlannedResource {
+        let mut found = PlannedResource { exists: true, ..PlannedResource::missing(owner, name) };
+        for config in configs {
             let Some(value) = config.value else { continue };
             if config.source.is_own(owner, false) {
                 found.own.insert(config.name.clone(), value.clone());
             }
             found.effective.insert(config.name, value);
         }
-        Ok(found)
+        found
     }
 
     fn missing(owner: ConfigOwner, name: String) -> PlannedResource {

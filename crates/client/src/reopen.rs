@@ -5,6 +5,7 @@ use super::cluster::{ClusterClient, Destination};
 use super::cluster_topics::{ClusterTopic, no_leader};
 use super::error::ClientError;
 use super::groups::{id, subject};
+use super::outcomes::PartitionOutcomes;
 use super::retries::{FAILOVER_TIME, RetryBudget};
 use bytes::Bytes;
 use common::types::NamedPartition;
@@ -46,7 +47,6 @@ pub struct GivenUpList {
 
 /// Partitions, each with the id of its topic.
 pub type IdentifiedPartitions = BTreeMap<NamedPartition, Uuid>;
-pub type PartitionOutcomes<T> = BTreeMap<NamedPartition, Result<T, ClientError>>;
 /// The tagged fields of a partition in a response.
 type ReplyFields = BTreeMap<i32, Bytes>;
 

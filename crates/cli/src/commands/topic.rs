@@ -13,7 +13,8 @@ use crate::operations::settings::SettingChanges;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topics::dependents::TopicDependents;
 use crate::operations::topics::{
-    TIMEOUT_MS, add_partitions, contents, creatable, create, delete, read_only_notes, record_counts, show,
+    TIMEOUT_MS, add_partitions, contents, creatable, create, delete, extended, read_only_notes,
+    record_counts, show,
 };
 use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
@@ -292,14 +293,14 @@ async fn set(
         outcomes.add("the settings".into(), Ok(()));
     }
     if let Some(count) = partitions {
-        let added = add_partitions(cluster, name, count, None).await;
+        let extend = async |cluster: &mut ClusterClient, topic: &str| -> Result<(), ClientError> {
+            add_partitions(cluster, vec![extended(topic, count, None)]).await.into_values().collect()
+        };
+        let added = extend(cluster, name).await;
         let schedule = if added.is_ok() { smaller_sqs_schedule(cluster, name, count).await } else { None };
         outcomes.add("the partition count".into(), added);
         if let Some(schedule) = schedule {
-            outcomes.add(
-                format!("the partition count of {schedule}"),
-                add_partitions(cluster, &schedule, count, None).await,
-            );
+            outcomes.add(format!("the partition count of {schedule}"), extend(cluster, &schedule).await);
         }
     }
     outcomes.finish("changed").map(drop)

@@ -4,10 +4,8 @@ use super::{ConnectionOptions, ToolOptions, check_unique, check_version, json_ve
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
 use clap::Parser;
-use client::ClusterClient;
 use common::types::counted;
 use serde::Deserialize;
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::PathBuf;
 
@@ -55,12 +53,11 @@ impl ToolOptions for DeleteOptions {
         writeln!(out, "Executing records delete operation")?;
         let mut results = String::new();
         let mut failed = 0;
-        let delete = async |lane: &mut ClusterClient, OffsetEntry { topic, partition, offset }| {
-            let place = (topic, partition);
-            let outcome = lane.delete_records(&BTreeMap::from_iter([(place.clone(), offset)])).await;
-            Ok::<_, CommandError>((outcome.map(|starts| starts.get(&place).copied()), place))
-        };
-        for (start, (topic, partition)) in cluster.in_lanes(file.partitions, delete).await? {
+        let before =
+            file.partitions.iter().map(|entry| ((entry.topic.clone(), entry.partition), entry.offset));
+        let mut starts = cluster.delete_records_of_each(&before.collect()).await?;
+        for OffsetEntry { topic, partition, .. } in file.partitions {
+            let start = starts.remove(&(topic.clone(), partition)).transpose();
             failed += usize::from(!matches!(start, Ok(Some(_))));
             let outcome = match start {
                 Ok(Some(start)) => format!("low_watermark: {start}"),

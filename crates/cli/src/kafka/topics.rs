@@ -1,7 +1,7 @@
 //! `kafka-topics.sh`
 
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
-use crate::operations::topics::{add_partitions, creatable, create, delete};
+use crate::operations::topics::{add_partitions, creatable, create, delete, extended};
 use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::stdout;
@@ -138,13 +138,14 @@ impl ToolOptions for TopicsOptions {
             _ if self.delete => delete(&mut cluster, &names, false).await?,
             Some(count) if self.alter => {
                 let assignment = self.replica_assignment.as_ref().map(|assignment| assignment.0.as_slice());
-                let extend = async |lane: &mut ClusterClient, topic: ClusterTopic| {
+                let extend = |topic: &ClusterTopic| {
                     let added = assignment.map(|all| all.get(topic.partitions.len()..).unwrap_or_default());
-                    Ok::<_, CommandError>(add_partitions(lane, &topic.name, count, added).await)
+                    extended(&topic.name, count, added)
                 };
                 let mut outcomes = ItemOutcomes::default();
-                for (topic, outcome) in topics.iter().zip(cluster.in_lanes(topics.clone(), extend).await?) {
-                    outcomes.add(format!("topic {}", topic.name), outcome);
+                for (name, outcome) in add_partitions(&mut cluster, topics.iter().map(extend).collect()).await
+                {
+                    outcomes.add(format!("topic {name}"), outcome);
                 }
                 outcomes.finish("altered")?;
             }

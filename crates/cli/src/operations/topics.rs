@@ -17,27 +17,58 @@ use kafka_protocol::messages::{BrokerId, CreatePartitionsRequest, TopicName};
 use std::collections::BTreeMap;
 use transport::wire::text;
 
-/// `assignments` are the brokers of each new partition. Without them, the controller chooses.
-pub async fn add_partitions(
-    cluster: &mut ClusterClient,
-    topic: &str,
-    count: i32,
-    assignments: Option<&[Vec<i32>]>,
-) -> Result<(), ClientError> {
+/// Kafka refuses a request that writes more than 10,000 records: one for each topic, setting and partition.
+const PARTITIONS_PER_REQUEST: i32 = 1000;
+
+/// A topic that is to have `count` partitions. `assignments` are the brokers of each new one. Without them, the
+/// controller chooses.
+pub fn extended(topic: &str, count: i32, assignments: Option<&[Vec<i32>]>) -> CreatePartitionsTopic {
     let assignment = |brokers: &Vec<i32>| {
         CreatePartitionsAssignment::default()
             .with_broker_ids(brokers.iter().map(|broker| BrokerId(*broker)).collect())
     };
-    let assignments = assignments.map(|assignments| assignments.iter().map(assignment).collect());
-    let wanted = CreatePartitionsTopic::default()
+    CreatePartitionsTopic::default()
         .with_name(TopicName(text(topic)))
         .with_count(count)
-        .with_assignments(assignments);
-    let request = CreatePartitionsRequest::default().with_topics(vec![wanted]).with_timeout_ms(TIMEOUT_MS);
-    let response = cluster.call(Destination::Controller, i16::MAX, &request).await?;
-    response.results.iter().try_for_each(|result| {
-        ClientError::check(&format!("topic {topic}"), result.error_code, result.error_message.as_deref())
-    })
+        .with_assignments(assignments.map(|assignments| assignments.iter().map(assignment).collect()))
+}
+
+/// Returns a result for each topic.
+pub async fn add_partitions(
+    cluster: &mut ClusterClient,
+    topics: Vec<CreatePartitionsTopic>,
+) -> BTreeMap<String, Result<(), ClientError>> {
+    let mut outcomes = BTreeMap::new();
+    for page in pages(topics, |topic| topic.count) {
+        let request = CreatePartitionsRequest::default().with_topics(page).with_timeout_ms(TIMEOUT_MS);
+        match cluster.call(Destination::Controller, i16::MAX, &request).await {
+            Ok(response) => outcomes.extend(response.results.iter().map(|result| {
+                let (name, message) = (result.name.to_string(), result.error_message.as_deref());
+                let outcome = ClientError::check(&format!("topic {name}"), result.error_code, message);
+                (name, outcome)
+            })),
+            Err(error) => {
+                outcomes
+                    .extend(request.topics.iter().map(|topic| (topic.name.to_string(), Err(error.clone()))));
+            }
+        }
+    }
+    outcomes
+}
+
+/// The topics of each request to the controller. A topic with more than [`PARTITIONS_PER_REQUEST`] has its own.
+pub(crate) fn pages<T>(topics: Vec<T>, partitions_of: impl Fn(&T) -> i32) -> Vec<Vec<T>> {
+    let (mut pages, mut room) = (Vec::<Vec<T>>::new(), 0);
+    for topic in topics {
+        let partitions = partitions_of(&topic).max(1);
+        if partitions > room {
+            pages.push(vec![]);
+            room = PARTITIONS_PER_REQUEST;
+        }
+        room -= partitions;
+        pages.last_mut().expect("the first topic begins a page").push(topic);
+    }
+    pages
 }
 
 /// `None` while a partition is offline or corrupt, which does not prevent a deletion.
@@ -91,4 +122,15 @@ pub(crate) async fn records_by_topic(
         *counts.entry(place.0.clone()).or_default() += end - starts.get(place).unwrap_or(end);
     }
     Ok(counts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_creates_few_enough_partitions_for_a_controller() {
+        let pages = pages(vec![600, 400, 1, 5000, 1, i32::MAX, i32::MAX], |count| *count);
+        assert_eq!(Vec::from_iter(pages.iter().map(Vec::len)), [2, 1, 1, 1, 1, 1]);
+    }
 }

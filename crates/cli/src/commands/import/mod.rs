@@ -14,7 +14,7 @@ mod settings;
 use crate::operations::log_dir;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topic_limits::{TopicLimits, set_command};
-use crate::operations::topics::{add_partitions, creatable};
+use crate::operations::topics::{add_partitions, creatable, extended, pages};
 use crate::terminal::error::CommandError;
 use crate::terminal::interruption::Interruption;
 use crate::terminal::output::{Table, bytes, tell};
@@ -36,8 +36,6 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use storage::batch::ProducerFields;
 
-/// Kafka refuses a request that writes more than 10,000 records: one for each topic, setting and partition.
-const PARTITIONS_PER_REQUEST: i32 = 1000;
 const OTHER_RECORDS: &str =
     "the target partition contains different records: delete the topic, or import into another cluster";
 const DELETED_RECORDS: &str = "the target partition's oldest records have been deleted, possibly \
@@ -228,19 +226,19 @@ impl<'a> Import<'a> {
         let counts: BTreeMap<String, i32> =
             missing.keys().map(|(topic, index)| (topic.clone(), index + 1)).collect();
         let keep = settings::KEEP_EVERYTHING.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let (mut wanted, mut outcomes) = (vec![], vec![]);
+        let (mut wanted, mut smaller) = (vec![], vec![]);
         for (topic, count) in counts {
             match known.get(&topic) {
                 None => wanted.push(creatable(&topic, Some(count), None, &keep)),
                 Some(known) if (known.partitions.len() as i32) < count => {
-                    let added = add_partitions(&mut self.cluster, &topic, count, None).await;
-                    outcomes.push((topic, added));
+                    smaller.push(extended(&topic, count, None));
                 }
                 Some(_) => {}
             }
         }
+        let mut outcomes = Vec::from_iter(add_partitions(&mut self.cluster, smaller).await);
         let mut created = vec![];
-        for mut page in pages(wanted) {
+        for mut page in pages(wanted, |topic| topic.num_partitions) {
             self.raise_limits(&mut page, missing).await?;
             for (topic, outcome) in create_each(&mut self.cluster, page).await? {
                 match outcome {
@@ -340,22 +338,6 @@ impl<'a> Import<'a> {
     }
 }
 
-/// A topic with more than [`PARTITIONS_PER_REQUEST`] has a page of its own.
-fn pages(topics: Vec<CreatableTopic>) -> Vec<Vec<CreatableTopic>> {
-    let (mut pages, mut partitions) = (Vec::<Vec<CreatableTopic>>::new(), 0);
-    for topic in topics {
-        partitions += topic.num_partitions;
-        match pages.last_mut() {
-            Some(page) if partitions <= PARTITIONS_PER_REQUEST => page.push(topic),
-            _ => {
-                partitions = topic.num_partitions;
-                pages.push(vec![topic]);
-            }
-        }
-    }
-    pages
-}
-
 fn partitions_of(topic: &str) -> RangeInclusive<NamedPartition> {
     (topic.to_owned(), 0)..=(topic.to_owned(), i32::MAX)
 }
@@ -369,15 +351,4 @@ fn report_retention(created: &[String]) -> Result<(), CommandError> {
         ))?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_request_creates_few_enough_partitions_for_a_controller() {
-        let topics = [600, 400, 1, 5000, 1].map(|count| creatable("t", Some(count), None, &[]));
-        assert_eq!(Vec::from_iter(pages(topics.into()).iter().map(Vec::len)), [2, 1, 1, 1]);
-    }
 }

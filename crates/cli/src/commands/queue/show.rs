@@ -8,9 +8,10 @@ use crate::terminal::duration::duration_text;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
 use crate::terminal::screen::Screen;
-use client::{ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
+use client::{ClientError, ClusterClient, ConfigOwner, OffsetAt, PlannedResource, QueueInventory};
 use common::types::counted;
 use config::{GroupSetting, ORDER_BY_KEY, SHARE_ORDER, is_fifo};
+use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PartKind {
@@ -86,9 +87,7 @@ pub(super) async fn rows(
     let details = [counted(partitions, "partition")].into_iter().chain(fifo).chain(sources).collect();
     let mut rows = vec![PartRow { kind: PartKind::Topic, name: queue.to_owned(), jobs, details }];
     let groups = Vec::from_iter(inventory.groups_of(queue).into_iter().map(str::to_owned));
-    let row_of =
-        async |lane: &mut ClusterClient, group: String| group_row(lane, &activity, queue, &group).await;
-    for mut row in cluster.in_lanes(groups, row_of).await? {
+    for mut row in group_rows(cluster, &activity, queue, groups).await? {
         if inventory.is_further_sqs_queue(queue, &row.name) {
             row.details.push(format!("SQS queue {}", row.name));
         }
@@ -144,29 +143,41 @@ async fn size_of(cluster: &mut ClusterClient, topic: &str) -> Result<(usize, Opt
     Ok((topic.partitions.len(), records.await.ok()))
 }
 
-async fn group_row(
+async fn group_rows(
     cluster: &mut ClusterClient,
     activity: &QueueActivity,
     queue: &str,
-    group: &str,
-) -> Result<PartRow, CommandError> {
+    groups: Vec<String>,
+) -> Result<Vec<PartRow>, ClientError> {
+    // A user who may describe a group need not be allowed to read its settings.
+    let settings = cluster.optional().each_config(ConfigOwner::Group, &groups).await.unwrap_or_default();
+    let mut settings = BTreeMap::from_iter(settings);
+    let pairs = Vec::from_iter(groups.into_iter().map(|group| (queue.to_owned(), group)));
+    let states = GroupInQueue::read(cluster, activity, &pairs).await?;
+    let row = |pair @ (_, group): &(String, String)| {
+        let configs = settings.remove(group).and_then(Result::ok);
+        let settings = configs.map(|configs| PlannedResource::of(ConfigOwner::Group, group.clone(), configs));
+        group_row(group, states.get(pair), settings)
+    };
+    Ok(pairs.iter().map(row).collect())
+}
+
+fn group_row(group: &str, state: Option<&GroupInQueue>, settings: Option<PlannedResource>) -> PartRow {
     let mut row = PartRow { kind: PartKind::Group, name: group.to_owned(), jobs: None, details: vec![] };
-    let states = GroupInQueue::read(cluster, activity, &[(queue.to_owned(), group.to_owned())]).await?;
-    let Some(state) = states.into_values().next() else {
+    let Some(state) = state else {
         row.details.push("see drave group show".into());
-        return Ok(row);
+        return row;
     };
     row.jobs = state.lag;
     let through_sqs =
         if state.sqs_workers > 0 { format!(" ({} through SQS)", state.sqs_workers) } else { String::new() };
     row.details.push(counted(state.members + state.sqs_workers, "worker") + &through_sqs);
-    // A user who may describe a group need not be allowed to read its settings.
-    if let Ok(settings) = PlannedResource::read(&mut cluster.optional(), ConfigOwner::Group, group).await {
+    if let Some(settings) = settings {
         let ttl = settings.own(GroupSetting::SHARE_TTL_MS.name).and_then(|ms| ms.parse().ok());
         row.details.push(QueueRetries::of(&settings).brief());
         row.details.extend(ttl.map(|ms| format!("TTL {}", duration_text(ms))));
         row.details
             .extend((settings.own(SHARE_ORDER) == Some(ORDER_BY_KEY)).then(|| "ordered by key".into()));
     }
-    Ok(row)
+    row
 }
