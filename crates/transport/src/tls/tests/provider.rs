@@ -14,8 +14,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const KEYS: &str = r#"{"keys":[{"kty":"RSA","kid":"1","use":"sig","e":"AQAB","n":"AQAB"}]}"#;
-/// {"alg":"RS256","kid":"1"}, with any claims and signature.
-const TOKEN: &str = "eyJhbGciOiJSUzI1NiIsImtpZCI6IjEifQ.e30.AAAA";
+/// {"alg":"RS256","kid":"1"}, with {"iss":"issuer"} and any signature.
+const TOKEN: &str = "eyJhbGciOiJSUzI1NiIsImtpZCI6IjEifQ.eyJpc3MiOiJpc3N1ZXIifQ.AAAA";
 
 /// Answers as Kubernetes does behind a gateway: with a redirect at first, and only to clients that accept its content
 /// type.
@@ -72,7 +72,8 @@ fn knows_key(security: &ServerSecurity) -> bool {
     login.begin("OAUTHBEARER", false);
     let message = format!("n,,\u{1}auth=Bearer {TOKEN}\u{1}\u{1}");
     match login.continue_with(message.as_bytes(), Wall::from_unix_ms(0), |_| None) {
-        LoginStep::Unavailable => false,
+        // A listener with the key checks the signature before the issuer.
+        LoginStep::Unavailable | LoginStep::RefusedToken { why: TokenError::Issuer(_), .. } => false,
         LoginStep::RefusedToken { why: TokenError::Signature, .. } => true,
         other => panic!("{other:?}"),
     }
