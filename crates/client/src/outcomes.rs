@@ -35,12 +35,13 @@ impl ItemOutcomes {
         let mut others: Vec<String> = self.errors.iter().map(ToString::to_string).collect();
         others.dedup();
         let Some(first) = self.errors.into_iter().next() else { return Ok(self.done.len()) };
+        // A terminal escapes the line breaks of a message, except those before an indented item.
         let mut rest = String::new();
         if others.len() > 1 {
-            rest += &format!("\n{}", abridged(&others[1..], "\n"));
+            rest += &format!("\n  {}", abridged(&others[1..], "\n  "));
         }
         if !self.done.is_empty() {
-            rest += &format!("\n{verb}: {}. Retry the command for the rest", abridged(&self.done, ", "));
+            rest += &format!("\n  {verb}: {}. Retry the command for the rest", abridged(&self.done, ", "));
         }
         Err(match first {
             ClientError::Refused { subject, code, why } => {
@@ -72,8 +73,7 @@ mod tests {
         outcomes.check("topic c".into(), ErrorCode::PolicyViolation.code(), Some("protected"));
         let error = outcomes.finish("deleted").unwrap_err();
         assert_eq!(error.code(), Some(ErrorCode::UnknownTopicOrPartition));
-        let expected =
-            "topic a: does not exist\ntopic c: protected\ndeleted: topic b. Retry the command for the rest";
+        let expected = "topic a: does not exist\n  topic c: protected\n  deleted: topic b. Retry the command for the rest";
         assert_eq!(error.to_string(), expected);
     }
 }
