@@ -7,6 +7,7 @@ from pathlib import Path
 # nextest's name of the program. The first match wins.
 UNIT_TESTS = {
     "mirrors": r"drave-mirror\b|drave(-cli)? (\w+::)?mirrors?::",
+    "tables": r"drave-table ",
     "tiering": r"drave-(backup|tiered) |drave(-cli|-replication)? (\w+::)*(backup|tiering)::",
     "schemas": r"drave-schema |drave(-cli)? (\w+::)?schemas?::",
     "queues": r"drave-(share|schedule|sqs)\b|"

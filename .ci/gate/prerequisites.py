@@ -82,6 +82,12 @@ def python_clients() -> None:
         os.environ["DRAVE_PYTHON"] = str(virtualenv("clients", "-r tests/clients/requirements.txt") / "python")
 
 
+def table_readers() -> None:
+    """They are large, so only the tests of tables wait for them."""
+    python_clients()
+    install(f"{quote(os.environ['DRAVE_PYTHON'])} -m pip install -q --no-compile -r tests/clients/readers.txt")
+
+
 def python_linters() -> None:
     os.environ["LINTERS"] = str(virtualenv("linters", "--no-compile ruff==0.17.8 mypy==2.5.0 pytest==9.2.0"))
 
@@ -232,6 +238,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "previous release": previous_release,
     "released data": released_data,
     "root": root,
+    "table readers": table_readers,
 }
 
 # In slots, of which a core has two. A test occupies the sum for its prerequisites, and at least one.
@@ -249,6 +256,7 @@ WEIGHTS = {
     "S3 servers": 2,
     # `cargo install` from a clone compiles on all cores.
     "git": 4,
+    "table readers": 2,
 }
 
 _installing = threading.Lock()

@@ -11,7 +11,7 @@ mod warnings;
 use super::authorizer::Resource;
 use super::context::{Context, ServingNode};
 use common::types::ErrorCode;
-use config::{ConfigEntry, Overrides, SCHEDULE_TARGET};
+use config::{ConfigEntry, NO_TABLE, Overrides, SCHEDULE_TARGET, TABLE_VALUE};
 use host::configs::effective;
 use host::lasting_work::LastingWorkError;
 use kafka_protocol::messages::create_topics_response::CreatableTopicConfigs;
@@ -75,14 +75,22 @@ fn type_code(kind: ResourceKind) -> i8 {
 }
 
 /// Checks that a client that sets the target of a topic may read the topic and write to the target. Otherwise no
-/// record would be delivered.
+/// record would be delivered. A table needs the first of these permissions too.
 pub(super) fn authorize_target<'a, N: ServingNode>(
     cx: &Context<N>,
     topic: &str,
     values: impl Iterator<Item = (&'a str, Option<&'a str>)>,
 ) -> Result<(), Refused> {
-    for (operation, name) in delivery_permissions(topic, values) {
-        let why = || format!("{SCHEDULE_TARGET} requires the {operation:?} permission on topic {name:.249}");
+    let values = Vec::from_iter(values);
+    let sets_table = values
+        .iter()
+        .any(|(key, value)| *key == TABLE_VALUE && value.is_some_and(|it| it.trim() != NO_TABLE));
+    let for_target =
+        delivery_permissions(topic, values.into_iter()).into_iter().map(|it| (SCHEDULE_TARGET, it));
+    for (key, (operation, name)) in
+        for_target.chain(sets_table.then_some((TABLE_VALUE, (Operation::Read, topic))))
+    {
+        let why = || format!("{key} requires the {operation:?} permission on topic {name:.249}");
         cx.authorize(operation, Resource::Topic(name)).map_err(|code| (code, why()))?;
         cx.authorize_alone(operation, Resource::Topic(name)).map_err(refused_work)?;
     }

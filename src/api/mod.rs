@@ -51,6 +51,7 @@ mod schemas;
 mod scram_users;
 mod share;
 mod sqs_secrets;
+mod tables;
 mod telemetry;
 mod tokens;
 mod topics;

@@ -10,7 +10,8 @@ use super::reports::{NodeIdRequest, ReportName};
 use super::share::leases;
 use super::sqs_secrets::{self, SqsSecretRequest};
 use super::{
-    ApiReply, activity, backup, balancer, clients, integrity, mirrors, queues, reports, schemas, transactions,
+    ApiReply, activity, backup, balancer, clients, integrity, mirrors, queues, reports, schemas, tables,
+    transactions,
 };
 use crate::services::activity::report::{ActivityQuery, ActivityReport};
 use crate::services::balancer::{BrokerLoad, LOAD_CALL, LoadRequest};
@@ -30,10 +31,12 @@ use metadata::change::Operation::{self, Alter, ClusterAction, Describe};
 use mirror::{LedPositions, LocalChunk, POSITIONS_CALL, PositionsRequest, RECORDS_CALL, RecordsRequest};
 use placement::report::{BalancerReport, BalancerRequest};
 use schema::registry::{RegistryRequest, RegistryResponse};
+use table::{TABLE_STEP_CALL, TableStep};
 use transport::wire::backup::BackupRequest;
 use transport::wire::integrity::{IntegrityRequest, IntegrityResponse};
 use transport::wire::leases::{LeaseRequest, LeaseResponse};
 use transport::wire::queues::QueueRequest;
+use transport::wire::tables::{TableListing, TableRequest};
 use transport::wire::tagged;
 
 const KIB: usize = 1 << 10;
@@ -141,6 +144,10 @@ private_calls! {
         Some(ClusterAction), max UNLIMITED, as INSTANT_CALL;
     QUEUE: QueueRequest => (), broker(queues::serve), Alone, Handler,
         None, max 256 * KIB, since 11;
+    TABLE: TableRequest => TableListing, broker(tables::serve), Alone, Handler,
+        None, max KIB, since 11;
+    TABLE_STEP: TableStep => Encoded, broker(tables::perform_step), Alone, NoEvent,
+        Some(ClusterAction), max UNLIMITED, since 11, as TABLE_STEP_CALL;
 }
 
 /// One row of the table of private calls.

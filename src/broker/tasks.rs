@@ -127,6 +127,7 @@ pub fn spawn(
         // Other clusters, and the object store.
         seam::spawn(mirror::run(services.mirrors.clone())),
         seam::spawn(tiering::run(services.clone(), incarnation)),
+        seam::spawn(table::run(services.tables.clone())),
         // The schema registry.
         seam::spawn(services.schemas.clone().follow()),
         // Queues and share groups.

@@ -36,6 +36,7 @@ const FILES: &[PageFile] = &[
     PageFile { path: "format.js", kind: SCRIPT, text: include_str!("page/format.js") },
     PageFile { path: "group.js", kind: SCRIPT, text: include_str!("page/group.js") },
     PageFile { path: "groups.js", kind: SCRIPT, text: include_str!("page/groups.js") },
+    PageFile { path: "iceberg.js", kind: SCRIPT, text: include_str!("page/iceberg.js") },
     PageFile { path: "mirrors.js", kind: SCRIPT, text: include_str!("page/mirrors.js") },
     PageFile { path: "nodes.js", kind: SCRIPT, text: include_str!("page/nodes.js") },
     PageFile { path: "overview.js", kind: SCRIPT, text: include_str!("page/overview.js") },

@@ -9,6 +9,9 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::Path;
+use url::Url;
+
+const STORE_URL: &str = "drave.remote.storage.url";
 
 /// None of these changes delivery semantics. `--override` takes precedence.
 const DEFAULTS: &[&str] = &[
@@ -116,7 +119,17 @@ pub fn of_node(
         format!("share.coordinator.state.topic.replication.factor={replicas}"),
     ];
     let defaults = DEFAULTS.iter().map(|setting| (*setting).to_owned()).chain(replication);
+    let defaults = defaults.chain(object_store(options, directory));
     Ok(defaults.chain(placement).chain(options.overrides.iter().cloned()).collect())
+}
+
+/// A directory for tables and tiered topics, unless the user names a store. Disposable data needs no backups.
+fn object_store(options: &DevOptions, directory: &Path) -> Vec<String> {
+    let is_named = options.overrides.iter().any(|it| key_of(it) == STORE_URL);
+    let Some(url) = Url::from_file_path(directory.join("store")).ok().filter(|_| !is_named) else {
+        return vec![];
+    };
+    vec![format!("{STORE_URL}={url}"), "drave.backup.interval.ms=0".into()]
 }
 
 fn key_of(setting: &str) -> &str {

@@ -108,6 +108,7 @@ pub struct Observation {
     pub queues: Vec<ObservedQueue>,
     pub(crate) fifo_queues: Vec<ObservedFifo>,
     pub mirrors: Vec<ObservedMirror>,
+    pub tables: Vec<table::ObservedTable>,
     pub schema_registry: Option<RegistryStatus>,
     pub tiered_topics: BTreeMap<Arc<str>, TierUsage>,
     pub object_store: Option<Arc<RemoteStore>>,
@@ -243,6 +244,7 @@ impl Observation {
             fifo_queues: broker.map_or(vec![], |broker| broker.services.queues.observe_fifo()),
             schema_registry: broker.and_then(|broker| broker.services.schemas.status()),
             mirrors: broker.map_or(vec![], |broker| mirror::observe(&broker.services.mirrors)),
+            tables: broker.map_or(vec![], |broker| table::observe(&broker.services.tables)),
             balancing: broker.map(|broker| broker.services.balancer.lock().work_left()).unwrap_or_default(),
             object_store: broker.and_then(|broker| broker.services.tiering.store.clone()),
             backups: broker

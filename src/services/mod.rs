@@ -39,6 +39,7 @@ use coordinator::share::coordinator::ShareCoordinator;
 use coordinator::transaction::config::TransactionConfig;
 use coordinator::transaction::coordinator::TransactionCoordinator;
 use failed_links::FailedLinks;
+use futures_util::FutureExt;
 use host::LocalBroker;
 use host::steps::Steps;
 use lag::group_lag::GroupLags;
@@ -58,6 +59,7 @@ use share_groups::share_stats::SharedPartitions;
 use std::sync::Arc;
 use steps::LocalSteps;
 use storage::sync::Mutex;
+use table::TableServices;
 use tiering::Tiering;
 use tokio::sync::{Notify, watch};
 use transactions::transaction_calls::TransactionCalls;
@@ -82,6 +84,7 @@ pub struct Services {
     pub backups: Backups,
     pub mirrors: Arc<MirrorServices>,
     pub schemas: Arc<SchemaRegistry>,
+    pub tables: Arc<TableServices>,
     pub balancer: Mutex<BalancerStatus>,
     pub group_lags: watch::Sender<GroupLags>,
     pub(crate) group_counts: watch::Sender<GroupCounts>,
@@ -141,6 +144,7 @@ impl Services {
         });
         let mirrors = MirrorServices::new(steps.clone(), transaction_calls.clone(), schemas.clone());
         Services {
+            tables: table_services(steps.clone(), &tiering, schemas.clone(), dialer.clone()),
             groups,
             transactions,
             transaction_calls,
@@ -198,6 +202,22 @@ fn share_coordinator(broker: LocalBroker, groups: Arc<GroupCoordinator>) -> Loca
         commit_timeout: settings.write_timeout,
     };
     LocalShareCoordinator::new(ShareCoordinator::new(config, broker.clock), groups, broker)
+}
+
+fn table_services(
+    steps: Arc<Steps>,
+    tiering: &Tiering,
+    schemas: Arc<SchemaRegistry>,
+    dialer: Dialer,
+) -> Arc<TableServices> {
+    let LocalBroker { id, config, metadata, .. } = steps.broker.clone();
+    let new_client = move || {
+        let brokers =
+            BrokerConnector::new(metadata.clone(), config.inter_broker_listener_name.clone(), dialer.clone());
+        LeaderClient::new(id, metadata.clone(), Arc::new(brokers))
+    };
+    let registry = move || schemas.clone().current_state().boxed();
+    Arc::new(TableServices::new(steps, tiering.store.clone(), Box::new(registry), Box::new(new_client)))
 }
 
 fn transaction_calls(broker: LocalBroker, peers: LeaderClient) -> Arc<TransactionCalls> {

@@ -2,10 +2,11 @@
 //! number, or the byte 1 and a GUID.
 
 use crate::batch::Header;
+use serde::{Deserialize, Serialize};
 use std::fmt;
 use uuid::Uuid;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum SchemaId {
     Number(i32),
     Guid(Uuid),

@@ -22,6 +22,7 @@ mod security;
 mod storage;
 #[path = "../support/mod.rs"]
 mod support;
+mod tables;
 mod tiering;
 mod transactions;
 mod upgrade;

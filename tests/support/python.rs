@@ -8,7 +8,7 @@ use std::process::Command;
 pub fn python() -> PathBuf {
     let python = std::env::var_os("DRAVE_PYTHON").map(PathBuf::from).filter(|python| python.is_file());
     python.expect(
-        "this test needs Python clients: set DRAVE_PYTHON to a Python with tests/clients/requirements.txt",
+        "this test needs Python clients: set DRAVE_PYTHON to a Python with tests/clients/requirements.txt, and for tables also readers.txt",
     )
 }
 

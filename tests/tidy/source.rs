@@ -29,6 +29,7 @@ pub const PACKAGES: &[&str] = &[
     "crates/share",
     "crates/sqs",
     "storage",
+    "crates/table",
     "crates/tiered",
     "crates/transport",
 ];

@@ -17,6 +17,7 @@ use crate::commands::queue::QueueArgs;
 use crate::commands::quota::QuotaArgs;
 use crate::commands::schemas::SchemaArgs;
 use crate::commands::status::StatusArgs;
+use crate::commands::table::TableArgs;
 use crate::commands::topic::TopicArgs;
 use crate::commands::user::UserArgs;
 use crate::terminal::error::CommandError;
@@ -70,6 +71,7 @@ enum PageCommand {
     Balancer(BalancerArgs),
     Mirror(MirrorArgs),
     Schema(SchemaArgs),
+    Table(TableArgs),
 }
 
 impl ConsoleCommand {
@@ -141,6 +143,7 @@ impl PageCommand {
             PageCommand::Mirror(args) => args.perform(cluster, screen).await,
             PageCommand::Backup(args) => args.perform(cluster, screen).await,
             PageCommand::Schema(args) => args.perform(cluster, screen).await,
+            PageCommand::Table(args) => args.perform(cluster, screen).await,
             PageCommand::Disk(args) => args.perform(cluster, screen).await,
         }
     }

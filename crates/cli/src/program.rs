@@ -54,6 +54,8 @@ pub enum ProgramCommand {
     Produce(commands::produce::ProduceArgs),
     /// Lists, registers, checks, compares, exports, imports and verifies schemas
     Schema(commands::schemas::SchemaArgs),
+    /// Creates, lists, shows and drops the Iceberg tables of topics, and prints a statement that queries one
+    Table(commands::table::TableArgs),
     /// Shows and changes settings
     Config(commands::config::ConfigArgs),
     /// Lists, adds and deletes ACLs
@@ -188,6 +190,7 @@ impl ProgramCommand {
                 ProgramCommand::Consume(args) => args.run(group_records).await,
                 ProgramCommand::Produce(args) => args.run().await,
                 ProgramCommand::Schema(args) => args.run().await,
+                ProgramCommand::Table(args) => args.run().await,
                 ProgramCommand::Config(args) => args.run().await,
                 ProgramCommand::Acl(args) => args.run().await,
                 ProgramCommand::User(args) => args.run().await,

@@ -1,4 +1,4 @@
-//! Drave's private calls for checks of stored data, backups, the balancer, mirrors and the schema registry.
+//! Drave's private calls for checks of stored data, backups, the balancer, mirrors, tables and the schema registry.
 
 use super::acls::AclOperation;
 use super::cluster::{ClusterClient, Destination};
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use transport::wire::backup::{BackupOverview, BackupReport, BackupRequest};
 use transport::wire::integrity::{CheckReport, IntegrityRequest, IntegrityResponse, UnrepairedDamage};
 use transport::wire::queues::QueueRequest;
+use transport::wire::tables::{TableListing, TableReport, TableRequest};
 use transport::wire::tagged;
 
 /// The overview only adds to the output of a command, so a silent broker must not hold it up.
@@ -180,6 +181,29 @@ impl ClusterClient {
             }
             secret => secret,
         }
+    }
+
+    pub async fn tables(&mut self, request: &TableRequest) -> Result<TableListing, ClientError> {
+        match self
+            .ask_lowest_broker(tagged::TABLE, serde_json::to_vec(request).unwrap_or_default(), None)
+            .await
+        {
+            Err(ClientError::Unsupported { address, .. }) => {
+                Err(ClientError::Unsupported { address, api: "tables, which need Drave 0.9.0".into() })
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// The tables without their progress, which every broker knows. Empty for Kafka.
+    pub async fn known_tables(&mut self) -> Vec<TableReport> {
+        let field =
+            serde_json::to_vec(&TableRequest::List { name: None, with_progress: false }).unwrap_or_default();
+        let request =
+            DescribeClusterRequest::default().with_unknown_tagged_field(tagged::TABLE, field.into());
+        let response = self.optional().call(Destination::Any, i16::MAX, &request).await.unwrap_or_default();
+        let field = response.unknown_tagged_fields.get(&tagged::TABLE);
+        field.and_then(|field| serde_json::from_slice::<TableListing>(field).ok()).unwrap_or_default().tables
     }
 
     pub(crate) async fn change_queue(&mut self, request: &QueueRequest) -> Result<(), ClientError> {

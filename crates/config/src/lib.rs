@@ -92,9 +92,9 @@ pub use sqs_security::SqsSecurity;
 pub use text::{decode_text, has_utf16_mark, without_utf8_mark};
 pub use topic::{
     BACKUP_ALL_TOPICS, BACKUP_RETENTION, CLEANUP_POLICY, CleanupPolicy, CompressionType, FIFO, FIFO_SCOPE,
-    MessageTimestampType, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, ThrottledReplicas,
-    has_opted_out_of_backups, is_backed_up, is_fifo, is_queue, is_schedule_paused, is_tiered, is_uploaded,
-    may_have_remote_segments, schedule_target,
+    MessageTimestampType, NO_TABLE, QUEUE_GROUPS, REMOTE_STORAGE, SCHEDULE_TARGET, TABLE_VALUE,
+    ThrottledReplicas, has_opted_out_of_backups, has_table, is_backed_up, is_fifo, is_queue,
+    is_schedule_paused, is_tiered, is_uploaded, may_have_remote_segments, schedule_target,
 };
 pub use topic_names::{
     OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, dead_letter_name, has_internal_name,

@@ -19,6 +19,9 @@ pub const REMOTE_STORAGE: &str = TopicSetting::REMOTE_STORAGE_ENABLE.name;
 pub const BACKUP_ALL_TOPICS: &str = "drave.backup.all.topics.enable";
 pub const BACKUP_RETENTION: &str = "drave.backup.retention.ms";
 pub const CLEANUP_POLICY: &str = TopicSetting::CLEANUP_POLICY.name;
+pub const TABLE_VALUE: &str = TopicSetting::TABLE_VALUE.name;
+/// The value of [`TABLE_VALUE`] for a topic without a table.
+pub const NO_TABLE: &str = "none";
 
 /// The target of a topic with its own values `own`, if it is a schedule topic.
 pub fn schedule_target(own: &Overrides) -> Option<&str> {
@@ -38,6 +41,11 @@ pub fn is_queue(own: &Overrides) -> bool {
 /// Whether a topic with its own values `own` is a FIFO queue.
 pub fn is_fifo(own: &Overrides) -> bool {
     TopicSetting::FIFO_ENABLE.is_on(own)
+}
+
+/// Whether the records of a topic with its own values `own` are added to an Iceberg table.
+pub fn has_table(own: &Overrides) -> bool {
+    TopicSetting::TABLE_VALUE.own(own).flatten().is_some_and(|value| value != NO_TABLE)
 }
 
 /// Whether a topic with its own values `own` uses tiered storage.

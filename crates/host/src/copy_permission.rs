@@ -1,11 +1,11 @@
-//! The permission to copy records: to the target of a schedule topic, or to a dead-letter topic.
+//! The permission to copy records: to the target of a schedule topic, to a dead-letter topic, or to a table.
 //!
 //! The broker copies on behalf of the principal that configured the copy, with the permissions that it has now. Copies
 //! between a queue and its own topics need no principal.
 
 use crate::{LocalBroker, acls};
 use common::problems::Problem;
-use config::{BrokerConfig, SCHEDULE_TARGET};
+use config::{BrokerConfig, SCHEDULE_TARGET, TABLE_VALUE};
 use metadata::MetadataImage;
 use metadata::change::{AclResourceType, Operation};
 use metadata::image::{AclRequester, ConfigResource, ResourceKind};
@@ -92,6 +92,30 @@ fn check(
     Ok(())
 }
 
+/// Checks that records of `topic` may be added to its table now. Returns the principal, unless no ACLs apply.
+pub fn authorize_table(
+    config: &BrokerConfig,
+    image: &MetadataImage,
+    topic: &str,
+) -> Result<Option<ConfigRequester>, CopyDenied> {
+    if config.security.authorizer.is_none() {
+        return Ok(None);
+    }
+    let (key, operation) = (TABLE_VALUE, Operation::Read);
+    let stored = image.configs.of(&ConfigResource::topic(topic)).and_then(|own| principals::of_table(own));
+    let user = stored.ok_or(CopyDenied::UnknownPrincipal { key })?;
+    if acls::refusal(config, image, user.asking(operation), AclResourceType::Topic, topic).is_none() {
+        return Ok(Some(user));
+    }
+    Err(CopyDenied::Forbidden {
+        principal: user.principal,
+        host: user.host,
+        operation,
+        topic: topic.into(),
+        key,
+    })
+}
+
 fn is_own(image: &MetadataImage, setting: CopySetting<'_>, source: &str, target: &str) -> bool {
     match setting {
         CopySetting::Schedule => image.configs.is_part_of(source, target, None),
@@ -129,6 +153,12 @@ pub fn stopped_copies(config: &BrokerConfig, before: &MetadataImage, after: &Met
     });
     let mut stopped = Vec::from_iter(stopped);
     stopped.dedup();
+    for topic in after.table_topics().filter(|topic| authorize_table(config, before, &topic.name).is_ok()) {
+        let denied = authorize_table(config, after, &topic.name).err();
+        stopped.extend(
+            denied.map(|denied| format!("table {} stops: {denied}; {}", topic.name, denied.remedy())),
+        );
+    }
     stopped
 }
 

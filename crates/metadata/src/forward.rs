@@ -141,6 +141,7 @@ commands! {
     51, 1, CreateQueueParts;
     52, 1, EditQueueRecord;
     53, 1, ConfirmSettings;
+    54, 1, EditTable;
 }
 
 pub(super) fn encode_request<C: Command>(command: &C) -> Bytes {

@@ -345,6 +345,21 @@ fn a_noted_restore_keeps_its_bytes() {
     assert_eq!(Change::decode(&mut &[0, 41, 1, 0, 0, 0, 3, 1, 1, 4][..]), Ok(noted_restore()));
 }
 
+fn tables() -> [Change; 2] {
+    let [id, topic] = [7, 8].map(|byte| Uuid::from_bytes([byte; 16]));
+    let (topic_name, first_offsets) = ("t".into(), vec![1..2, 3..4]);
+    let table = TableDefinition { id, topic, topic_name, first_offsets, is_dropped: true };
+    [Change::TableSet(table), Change::TableRemoved(TableRemoved { id })]
+}
+
+#[test]
+fn tables_keep_their_bytes() {
+    let set =
+        [&[0, 42, 1, 0, 0, 0, 42, 16][..], &[7; 16], &[16], &[8; 16], &[1, b't', 2, 2, 4, 6, 8, 1]].concat();
+    let removed = [&[0, 43, 1, 0, 0, 0, 17, 16][..], &[7; 16]].concat();
+    assert_eq!([set, removed].map(|pinned| Change::decode(&mut &pinned[..])), tables().map(Ok));
+}
+
 fn balancer() -> Change {
     let (id, [one, two]) = (Uuid::from_bytes([8; 16]), [1, 2].map(BrokerId));
     let (copies, reason) =
@@ -461,6 +476,7 @@ fn the_newest_version_of_every_change_is_pinned() {
         .chain([&activated_acl(), &cordon::change(), &tiering::store_lease(), &tiering::backups()])
         .chain([&failed_links::change(), &noted_restore()])
         .chain(&tiering::loads_and_pauses())
+        .chain(&tables())
     {
         let (kind, version) = kind(change);
         let newest: &mut u8 = kinds.entry(kind).or_default();
@@ -479,7 +495,7 @@ fn every_change_is_known_to_the_previous_release_or_needs_level_11() {
         _ => 1,
     };
     let known = Vec::from_iter((1..=40).map(|kind| (kind, newest_version(kind))));
-    let of_level_11 = vec![kind(&noted_restore())];
+    let of_level_11 = Vec::from_iter([noted_restore()].iter().chain(&tables()).map(kind));
     assert_eq!(
         Change::KINDS,
         [known, of_level_11].concat(),

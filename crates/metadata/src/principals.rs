@@ -1,4 +1,4 @@
-//! The principals on whose behalf brokers copy records to the targets of schedule topics and to dead-letter topics.
+//! The principals on whose behalf brokers copy records to schedule targets, dead-letter topics and tables.
 //!
 //! They are stored among the values of the topic or group, so that they change in the same entry as its settings, and
 //! are deleted and restored with them. Their keys are not in the table of settings: clients can neither set nor
@@ -10,7 +10,7 @@ use crate::image::AclRequester;
 use crate::merge::{MergeStep, merge};
 use crate::queue_records;
 use common::types::UserGroups;
-use config::{GroupSetting, Overrides, SCHEDULE_TARGET};
+use config::{GroupSetting, Overrides, SCHEDULE_TARGET, TABLE_VALUE, has_table};
 use serde::{Deserialize, Serialize};
 
 /// The principal that last set the schedule target or a dead-letter setting.
@@ -19,6 +19,8 @@ const TARGET_PRINCIPAL: &str = "drave.principal";
 /// not replace the other one, or an administrator who sets a TTL would approve a target that somebody else chose.
 const TTL_PRINCIPAL: &str = "drave.principal.ttl";
 const PRINCIPAL_KEYS: [&str; 2] = [TARGET_PRINCIPAL, TTL_PRINCIPAL];
+/// The principal that last set `drave.table.value`. Mirrors copy neither.
+pub(crate) const TABLE_PRINCIPAL: &str = "drave.principal.table";
 
 pub const DEAD_LETTER_TOPIC: &str = GroupSetting::DEAD_LETTER_TOPIC_NAME.name;
 const TARGET_KEYS: [&str; 3] =
@@ -89,6 +91,11 @@ pub fn stored(values: &Overrides) -> impl Iterator<Item = ConfigRequester> {
     PRINCIPAL_KEYS.iter().filter_map(|key| values.get(*key)).map(|text| ConfigRequester::decode(text))
 }
 
+/// The principal on whose behalf the records of a topic with these values are added to its table.
+pub fn of_table(values: &Overrides) -> Option<ConfigRequester> {
+    values.get(TABLE_PRINCIPAL).map(|text| ConfigRequester::decode(text))
+}
+
 /// Whether the values have a target that was set before the cluster stored principals.
 pub fn is_missing(values: &Overrides) -> bool {
     copy_target(values).is_some() && !values.contains_key(TARGET_PRINCIPAL)
@@ -117,7 +124,7 @@ pub fn only_principals(values: &Overrides) -> Overrides {
 }
 
 pub fn is_principal_key(key: &str) -> bool {
-    PRINCIPAL_KEYS.contains(&key) || queue_records::is_record(key)
+    PRINCIPAL_KEYS.contains(&key) || key == TABLE_PRINCIPAL || queue_records::is_record(key)
 }
 
 /// Whether a mirror could not learn a principal. With an authorizer, the copies wait until the target is set again.
@@ -185,11 +192,15 @@ pub(crate) fn with_principals(
 ) -> Overrides {
     let records = stored.iter().filter(|(key, _)| queue_records::is_record(key));
     values.extend(records.map(|(key, value)| (key.clone(), value.clone())));
+    let requester = requester.map(|user| user.alone().encode());
+    let kept = |key: &str| stored.get(key).cloned();
+    if has_table(&values) {
+        let of_table = if is_set(TABLE_VALUE) { requester.clone() } else { kept(TABLE_PRINCIPAL) };
+        values.extend(of_table.map(|principal| (TABLE_PRINCIPAL.to_owned(), principal)));
+    }
     if copy_target(&values).is_none() {
         return values;
     }
-    let requester = requester.map(|user| user.alone().encode());
-    let kept = |key: &str| stored.get(key).cloned();
     let principals = if TARGET_KEYS.iter().any(|key| is_set(key) || stored.get(*key) != values.get(*key)) {
         [requester, None]
     } else {
@@ -204,6 +215,21 @@ pub(crate) fn with_principals(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_table_belongs_to_the_user_who_last_set_its_value() {
+        let set = |stored: &Overrides, name: &str, key: &str, value: &str| {
+            let user = PresentUser::from(ConfigRequester { principal: name.into(), host: "h".into() });
+            let mut values = without_principals(stored);
+            values.insert(key.into(), value.into());
+            with_principals(stored, values, Some(&user), |set| set == key)
+        };
+        let owner = |values: &Overrides| of_table(values).map(|it| it.principal);
+        let created = set(&Overrides::new(), "ann", TABLE_VALUE, "text");
+        assert_eq!(owner(&set(&created, "bob", "retention.ms", "1")).as_deref(), Some("ann"));
+        assert_eq!(owner(&set(&created, "bob", TABLE_VALUE, "text")).as_deref(), Some("bob"));
+        assert_eq!(owner(&set(&created, "bob", TABLE_VALUE, "none")), None);
+    }
 
     #[test]
     fn a_principal_can_be_a_distinguished_name() {

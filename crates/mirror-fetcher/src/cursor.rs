@@ -337,7 +337,9 @@ impl MirrorCursor {
             self.uncommitted.push_back((self.position.offset, batches.iter().map(Prepared::size).sum()));
         }
         if *log_start > self.replica().published_offsets().log_start && self.retained_gap().is_none() {
-            self.replica().delete_before(DeletionReason::MirrorSource, self.position.epoch, *log_start)?;
+            let replica = self.replica();
+            let start = replica.table().retention_limit(replica.dir().space(), || *log_start).min(*log_start);
+            replica.delete_before(DeletionReason::MirrorSource, self.position.epoch, start)?;
         }
         Ok(())
     }

@@ -95,6 +95,7 @@ impl<'a> OutlinedValue<'a> {
     }
 
     /// `None` for anything but a string of Unicode characters.
+    #[inline]
     pub fn string(self) -> Option<Cow<'a, str>> {
         let content = self.text.strip_prefix('"')?.strip_suffix('"')?;
         if content.contains('\\') {
@@ -110,7 +111,9 @@ impl<'a> OutlinedValue<'a> {
             - self.children().filter(|it| it.is_container()).map(|it| it.text.len()).sum::<usize>()
     }
 
-    fn children(self) -> impl Iterator<Item = OutlinedValue<'a>> {
+    /// The items of an array, or the names and values of an object in turn.
+    #[inline]
+    pub fn children(self) -> impl Iterator<Item = OutlinedValue<'a>> {
         let mut rest = self.inner;
         from_fn(move || {
             let Token { text, inner_count } = rest.split_off_first()?;

@@ -17,10 +17,12 @@ pub mod registry;
 mod source;
 #[cfg(test)]
 mod tests;
+mod typed;
 mod value_types;
 
 pub use parsed::{EncodedValue, ParsedSchema, TypedEncoder, ValueEncoder};
 pub use source::{SchemaImports, SchemaReference, SchemaSource, SchemaType, SubjectVersion};
+pub use typed::{Scalar, ScalarType, SinkError, StructMember, TypeNode, TypeTree, ValueSink};
 pub use value_types::ValueTypes;
 
 /// A schema or a value is invalid.

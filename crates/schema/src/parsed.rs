@@ -1,10 +1,11 @@
 //! The operations that all three formats share.
 
-use crate::avro::AvroSchema;
+use crate::avro::{AvroPlan, AvroSchema};
 use crate::comparison::SchemaComparison;
-use crate::json::JsonSchema;
+use crate::json::{JsonPlan, JsonSchema};
 use crate::ordered_json::OrderedJson;
-use crate::protobuf::ProtobufSchema;
+use crate::protobuf::{ProtobufPlan, ProtobufSchema};
+use crate::typed::{TypeTree, ValueSink};
 use crate::{SchemaError, SchemaImports, SchemaResult, SchemaSource, SchemaType, ValueTypes, invalid};
 use md5::{Digest, Md5};
 use std::borrow::Cow;
@@ -19,6 +20,8 @@ pub struct ParsedSchema {
     references: [u8; 16],
     /// The exact one and the lossy one.
     identities: [OnceLock<String>; 2],
+    /// Only a schema that a table uses has one.
+    plan: OnceLock<Box<(TypeTree, Plan)>>,
     /// The size of its text, including references.
     pub text_bytes: usize,
 }
@@ -27,6 +30,12 @@ enum Format {
     Avro(AvroSchema),
     Json(JsonSchema),
     Protobuf(Box<ProtobufSchema>),
+}
+
+enum Plan {
+    Avro(AvroPlan),
+    Json(JsonPlan),
+    Protobuf(ProtobufPlan),
 }
 
 /// Appends the encoding of a JSON text, without the schema id.
@@ -87,8 +96,8 @@ impl ParsedSchema {
         for part in BTreeSet::from_iter(files).into_iter().flat_map(|(name, text)| [name, text]) {
             hash = hash.chain_update(part.len().to_be_bytes()).chain_update(part);
         }
-        let (references, identities) = (hash.finalize().into(), Default::default());
-        Ok((ParsedSchema { format, form, references, identities, text_bytes: imports.bytes }, text))
+        let (references, identities, plan) = (hash.finalize().into(), Default::default(), OnceLock::new());
+        Ok((ParsedSchema { format, form, references, identities, plan, text_bytes: imports.bytes }, text))
     }
 
     /// Refuses what is tolerated only in the schemas of another registry.
@@ -144,6 +153,38 @@ impl ParsedSchema {
             Format::Json(_) => Ok((JsonSchema::decode(content)?, ValueTypes::of(SchemaType::Json))),
             Format::Protobuf(schema) => schema.decode_typed(&[suffix.unwrap_or_default(), content].concat()),
         }
+    }
+
+    /// The types of the values that [`ParsedSchema::visit`] reports.
+    pub fn type_tree(&self) -> &TypeTree {
+        &self.plan().0
+    }
+
+    /// Like [`ParsedSchema::decode`], but passes each part of the value to `sink`. It can fail halfway.
+    pub fn visit(
+        &self,
+        suffix: Option<&[u8]>,
+        content: &[u8],
+        sink: &mut impl ValueSink,
+    ) -> SchemaResult<()> {
+        match (&self.plan().1, &self.format) {
+            (Plan::Avro(plan), Format::Avro(schema)) => plan.visit(schema, content, sink),
+            (Plan::Avro(_), _) => unreachable!("a plan has the format of its schema"),
+            (Plan::Json(plan), _) => plan.visit(content, sink),
+            (Plan::Protobuf(plan), _) => plan.visit(suffix.unwrap_or_default(), content, sink),
+        }
+    }
+
+    fn plan(&self) -> &(TypeTree, Plan) {
+        self.plan.get_or_init(|| {
+            let mut tree = TypeTree::new();
+            let plan = match &self.format {
+                Format::Avro(schema) => Plan::Avro(AvroPlan::new(schema, &mut tree)),
+                Format::Json(schema) => Plan::Json(JsonPlan::new(schema, &mut tree)),
+                Format::Protobuf(schema) => Plan::Protobuf(ProtobufPlan::new(schema, &mut tree)),
+            };
+            Box::new((tree, plan))
+        })
     }
 
     /// Whether decoded JSON would become another value if it were encoded without its types.

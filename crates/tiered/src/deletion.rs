@@ -12,6 +12,7 @@ use crate::remainder::{RemainderPointer, split_erased};
 use crate::remote_log::RemoteLog;
 use crate::requests::{Retries, TimeLimit};
 use crate::store::{RemoteStore, if_found};
+use crate::table_files::TABLES;
 use crate::topic_copy::RESTORES;
 use bytes::Bytes;
 use common::metrics::TopicCount;
@@ -45,6 +46,9 @@ common::counted_reasons! {
         ClusterDeleted = "cluster_deleted",
         /// The object with which a broker has tested conditional writes.
         StoreCheck = "store_check",
+        /// No recent version of an Iceberg table references the file.
+        UnusedTableFile = "unused_table_file",
+        TableDropped = "table_dropped",
     }
 }
 
@@ -109,6 +113,7 @@ impl RemoteStore {
             ObjectDeletion::HoldEnded => is_in(HOLDS),
             ObjectDeletion::RestoreEnded => is_in(RESTORES),
             ObjectDeletion::StoreCheck => is_in(CHECKS),
+            ObjectDeletion::UnusedTableFile | ObjectDeletion::TableDropped => is_in(TABLES),
             ObjectDeletion::ClusterDeleted => !name.starts_with(TOPICS) && !name.contains(self.root()?),
         };
         is_covered.then_some(()).ok_or_else(|| TierError::NotDeletable(name.to_owned()))

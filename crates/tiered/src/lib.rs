@@ -3,6 +3,7 @@
 //! ```text
 //!   clusters/<store id>                  announces a cluster; the id is random, and stored in its metadata
 //!   holds/<store id>/<number>-<random>   a restore, in any cluster, is reading this backup
+//!   tables/<topic>-<table id>/           an Iceberg table: apart, so that its readers can be denied all else
 //!   <store id>/owner                     the lease, without which a cluster only reads
 //!             /nodes/<id>                a broker's token, which decides which copy of a cluster gets the first lease
 //!             /topics/<topic id>/<partition>/head      the list of segments; changes only by conditional writes
@@ -76,6 +77,7 @@ mod requests;
 mod restore;
 mod restore_point;
 mod store;
+mod table_files;
 mod topic_copy;
 mod upload;
 
@@ -101,4 +103,5 @@ pub use requests::StoreRetry;
 pub use restore::{PartitionRestore, RestoredPart};
 pub use restore_point::{FoundRecords, RestoreCaveat, RestoreExtent, RestoreLoss, RestorePoint};
 pub use store::RemoteStore;
+pub use table_files::{TableFiles, TableUpload};
 pub use topic_copy::TopicCopy;

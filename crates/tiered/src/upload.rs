@@ -133,7 +133,7 @@ impl RemoteStore {
     }
 
     /// After a lost response the store no longer knows the upload, so only reading the object proves success.
-    async fn complete_upload(&self, upload: &mut dyn MultipartUpload) -> Result<(), TierError> {
+    pub(crate) async fn complete_upload(&self, upload: &mut dyn MultipartUpload) -> Result<(), TierError> {
         let mut retries = Retries::default();
         while let Err(error) =
             if_found(self.requests.attempt(TimeLimit::Total(PART_BYTES), upload.complete()).await)

@@ -7,6 +7,7 @@ import { actions, element, field, figures, link, note, pageHead, replace, sectio
 import { recordEditor } from "./editor.js";
 import { byteRate, count, rate, size } from "./format.js";
 import { groupTable } from "./groups.js";
+import { icebergTable } from "./iceberg.js";
 import { problemList } from "./overview.js";
 import { dueIn, queueRows, scheduleBadge } from "./queues.js";
 import { recordSearch } from "./search.js";
@@ -139,6 +140,7 @@ export async function topic(view, name, chosen) {
     ["consumers", "Consumers", (part) => part.append(groupTable(scope, empty))],
     ["traffic", "Traffic", (part) => part.append(charts([CHARTS.bytes, CHARTS.records, CHARTS.lag], () => scope))],
     ["partitions", "Partitions", (part) => partitions(part, name, may, isReadOnly)],
+    !isInternal(found) && !isQueue && !source.isSchedule && ["table", "Table", (part) => icebergTable(part, name, may)],
     may.topic("DescribeConfigs") && [
       "settings",
       "Settings",

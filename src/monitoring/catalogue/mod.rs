@@ -16,6 +16,7 @@ mod schedules;
 mod schemas;
 mod share_groups;
 mod sqs;
+mod tables;
 mod tiering;
 mod topics;
 
@@ -61,6 +62,7 @@ pub(crate) const SECTIONS: &[(&str, &[Metric])] = &[
     ("Tiered storage", tiering::METRICS),
     ("Balancing", balancer::METRICS),
     ("Mirrors", mirrors::METRICS),
+    ("Tables", tables::METRICS),
     ("Schema registry", schemas::METRICS),
     ("Damage and repair", damage::METRICS),
     ("Process", process::METRICS),

@@ -99,6 +99,7 @@ const BROKER_CHECKS: &[Check<BrokerContext>] = &[
     ("share_group", |node| {
         [share_stats::problems(&node.services), share_outcomes::problems(&node.services)].concat()
     }),
+    ("table", |node| table::problems(&node.services.tables)),
     ("tiered_storage", tiering::store),
     ("tiered_storage", tiering::topics),
     ("backup", tiering::backups),

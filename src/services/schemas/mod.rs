@@ -121,6 +121,13 @@ impl SchemaRegistry {
         Ok(self.replayed.read().await.state.ids().collect())
     }
 
+    /// Has every schema that was registered before this call.
+    pub(super) async fn current_state(self: Arc<Self>) -> Result<Arc<RegistryState>, ErrorCode> {
+        self.catch_up().await?;
+        let replayed = self.replayed.read().await;
+        replayed.is_loaded.then(|| replayed.state.clone()).ok_or(ErrorCode::CoordinatorLoadInProgress)
+    }
+
     /// ACLs apply to `user`. Behind a proxy, `client` has another address.
     pub(crate) async fn serve_from(
         self: &Arc<Self>,

@@ -97,6 +97,12 @@ impl Space {
         self.is_full() || self.left.load(Ordering::Relaxed) < 0
     }
 
+    /// Clients could use up their space before maintenance frees any. Tables then no longer hold back retention.
+    pub fn is_tight(&self) -> bool {
+        let margin = |total: u64| (total / MIN_FREE_SHARE).max(MIN_FREE_BYTES.min(total / 4));
+        self.is_low() || self.measured().is_some_and(|it| self.left() < margin(it.volume.total))
+    }
+
     /// The bytes that clients may still write.
     pub fn left(&self) -> u64 {
         self.left.load(Ordering::Relaxed).max(0) as u64

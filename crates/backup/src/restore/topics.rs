@@ -18,8 +18,8 @@ use common::backup_catalog::BackupErasure;
 use common::seam::Clock;
 use common::types::{Offset, TopicPartition, Uuid};
 use config::{
-    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TopicPolicy, TopicSetting, has_opted_out_of_backups,
-    is_schedule_paused, is_tiered, schedule_target,
+    Overrides, REMOTE_STORAGE, SCHEDULE_TARGET, TABLE_VALUE, TopicPolicy, TopicSetting,
+    has_opted_out_of_backups, is_schedule_paused, is_tiered, schedule_target,
 };
 use futures_util::future::try_join_all;
 use metadata::change::{TopicLoad, TopicOrigin};
@@ -317,7 +317,9 @@ impl Restore<'_> {
             configs.insert(TopicSetting::SCHEDULE_PAUSED.name.into(), "true".into());
         }
         if self.cx.services.tiering.store().is_none() {
-            configs.retain(|key, _| key != REMOTE_STORAGE && !key.starts_with("remote.log."));
+            configs.retain(|key, _| {
+                ![REMOTE_STORAGE, TABLE_VALUE].contains(&&**key) && !key.starts_with("remote.log.")
+            });
         } else if self.cx.services.broker.config.remote_storage.tiers_new_topics && self.backup.covers(saved)
         {
             configs.entry(REMOTE_STORAGE.into()).or_insert_with(|| "false".into());
@@ -350,10 +352,10 @@ impl Restore<'_> {
                 assignments: vec![],
                 configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
             },
-            requester: if sets_target {
+            requester: if sets_target || self.options.configs.iter().any(|(key, _)| key == TABLE_VALUE) {
                 Some(self.job.user.alone())
             } else {
-                principals::stored(&saved.configs).next()
+                principals::stored(&saved.configs).next().or_else(|| principals::of_table(&saved.configs))
             },
             origin: TopicOrigin {
                 topic: kafka_uuid::descendant(source),

@@ -23,5 +23,6 @@ pub mod quota;
 pub mod ready;
 pub mod schemas;
 pub mod status;
+pub mod table;
 pub mod topic;
 pub mod user;

@@ -10,6 +10,7 @@ use crate::operations::groups::ordered_readers;
 use crate::operations::reassignment::rebalance::set_replication_factor;
 use crate::operations::schedules::may_have_records;
 use crate::operations::settings::SettingChanges;
+use crate::operations::tables::table_warnings;
 use crate::operations::target::ClusterArgs;
 use crate::operations::topics::dependents::TopicDependents;
 use crate::operations::topics::{
@@ -214,7 +215,7 @@ impl TopicArgs {
             }
             TopicAction::Empty { topics, yes } => {
                 let found = cluster.topics(&topics).await?;
-                plan(cluster, screen, &found).await?;
+                plan(cluster, screen, &topics, &found).await?;
                 screen.confirm(&format!("Delete all records in {}?", counted(found.len(), "topic")), yes)?;
                 empty(cluster, &found).await?;
             }
@@ -244,7 +245,7 @@ async fn confirm_deletion(
     } else {
         cluster.topics(topics).await?
     };
-    plan(cluster, screen, &found).await?;
+    plan(cluster, screen, topics, &found).await?;
     if topics.iter().any(|name| name == schema::registry::SCHEMAS_TOPIC) {
         screen.warn("warning: without _schemas, records cannot be decoded and schema ids are reused; see drave schema export".into())?;
     }
@@ -396,10 +397,11 @@ async fn plan_partitions(
     screen.announce("Change this topic?")
 }
 
-/// Names the topics that a command is about to empty or delete.
+/// Names the topics that a command is about to empty or delete. `given` can also name deleted ones.
 async fn plan(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
+    given: &[String],
     topics: &[ClusterTopic],
 ) -> Result<(), CommandError> {
     let names = Vec::from_iter(topics.iter().map(|topic| topic.name.clone()));
@@ -410,7 +412,7 @@ async fn plan(
             screen.warn(format!("warning: {warning}"))?;
         }
     }
-    Ok(())
+    Ok(table_warnings(cluster, given).await.into_iter().try_for_each(|it| screen.warn(it))?)
 }
 
 /// Deletes the records below the high watermarks.

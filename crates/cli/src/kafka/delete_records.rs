@@ -1,8 +1,9 @@
 //! `kafka-delete-records.sh`
 
 use super::{ConnectionOptions, ToolOptions, check_unique, check_version, json_version, read_json};
+use crate::operations::tables::table_warnings;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::stdout;
+use crate::terminal::output::{stdout, warn};
 use clap::Parser;
 use common::types::counted;
 use serde::Deserialize;
@@ -49,6 +50,8 @@ impl ToolOptions for DeleteOptions {
         let file: OffsetsFile = read_json(&self.offset_json_file)?;
         file.check()?;
         let mut cluster = self.connection.connect().await?;
+        let topics = Vec::from_iter(file.partitions.iter().map(|entry| entry.topic.clone()));
+        table_warnings(&mut cluster, &topics).await.iter().for_each(|it| warn(it));
         let mut out = stdout();
         writeln!(out, "Executing records delete operation")?;
         let mut results = String::new();

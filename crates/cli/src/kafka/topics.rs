@@ -1,10 +1,11 @@
 //! `kafka-topics.sh`
 
 use super::{ConnectionOptions, ToolOptions, topic_pattern};
+use crate::operations::tables::table_warnings;
 use crate::operations::topics::{add_partitions, creatable, create, delete, extended};
 use crate::terminal::arguments::topic_id;
 use crate::terminal::error::CommandError;
-use crate::terminal::output::stdout;
+use crate::terminal::output::{stdout, warn};
 use clap::Parser;
 use client::{ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig, ItemOutcomes};
 use common::types::Uuid;
@@ -135,7 +136,10 @@ impl ToolOptions for TopicsOptions {
             return Err(CommandError::NotFound(format!("TopicId '{id}' does not exist as expected")));
         }
         match self.partitions {
-            _ if self.delete => delete(&mut cluster, &names, false).await?,
+            _ if self.delete => {
+                table_warnings(&mut cluster, &names).await.iter().for_each(|it| warn(it));
+                delete(&mut cluster, &names, false).await?
+            }
             Some(count) if self.alter => {
                 let assignment = self.replica_assignment.as_ref().map(|assignment| assignment.0.as_slice());
                 let extend = |topic: &ClusterTopic| {

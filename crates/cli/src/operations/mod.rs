@@ -24,6 +24,7 @@ pub mod schedules;
 pub mod schemas;
 pub mod search;
 pub mod settings;
+pub mod tables;
 pub mod target;
 pub mod topic_identity;
 pub mod topic_limits;

@@ -77,6 +77,18 @@ topic_settings! {
         /// The target topic for delayed delivery. Each record is copied there at the time specified by its
         /// drave.deliver.at or drave.delay.ms header.
         schedule_target as SCHEDULE_TARGET: Option<String> = text("drave.schedule.target").default(""), Copied;
+        /// The longest time for which the topic's Iceberg table waits with a commit while nobody queries it.
+        table_commit_interval as TABLE_COMMIT_MS: Duration =
+            long("drave.table.commit.ms").default("300000").at_least(1000).since(11), Local;
+        /// How long the topic's Iceberg table keeps rows after it has committed them; -1 means no limit.
+        table_retention_ms as TABLE_RETENTION_MS: i64 =
+            long("drave.table.retention.ms").default("-1").at_least(-1).since(11), Local;
+        /// Keeps the topic's records as an Iceberg table in the object store. Values become the columns of their
+        /// schema, or one column of text or bytes.
+        table_value as TABLE_VALUE: Option<String> = text("drave.table.value")
+            .default("none")
+            .one_of(&["none", "schema", "text", "bytes"])
+            .since(11), Local;
         /// Whether replicas confirm records before they are on disk, as Kafka does. A power failure can then lose
         /// acknowledged records.
         caches_writes as WRITE_CACHING: bool =

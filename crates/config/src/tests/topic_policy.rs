@@ -66,6 +66,7 @@ fn describe(feature: TopicFeature) -> [&'static str; 2] {
         Tiering => ["tiering", "`remote.storage.enable=true`"],
         SuspendedUploads => ["suspended uploads", "it is tiered, and `remote.log.copy.disable=true`"],
         DeletionProtection => ["deletion protection", "`drave.deletion.protection=true`"],
+        Table => ["table", "`drave.table.value` is not `none`"],
         SchemaValidation => [
             "schema validation",
             "`confluent.key.schema.validation` or `confluent.value.schema.validation` is true",

@@ -11,7 +11,7 @@ pub use pairs::{Compatibility, FeaturePair, TopicFeature};
 pub(crate) use retention::inherited_cleanup;
 pub use retention::{RetentionLimits, inherits_compaction};
 
-use crate::{Layers, Overrides, TopicConfig, has_internal_name};
+use crate::{Layers, NO_TABLE, Overrides, TopicConfig, has_internal_name};
 
 /// The features of a topic, and the limits that follow from them. The default has neither.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,6 +36,7 @@ impl TopicPolicy {
             (TopicFeature::SuspendedUploads, tiering.is_enabled && tiering.is_copy_disabled),
             (TopicFeature::DeletionProtection, topic.is_protected),
             (TopicFeature::SchemaValidation, topic.validates_key_schemas || topic.validates_value_schemas),
+            (TopicFeature::Table, topic.table_value.as_deref().is_some_and(|value| value != NO_TABLE)),
         ];
         let used = features.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature));
         used.fold(TopicPolicy::default(), TopicPolicy::with).with_retention(topic)

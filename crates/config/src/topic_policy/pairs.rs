@@ -30,6 +30,7 @@ topic_features! {
     SuspendedUploads,
     DeletionProtection,
     SchemaValidation,
+    Table,
     /// A role: the topic follows another cluster.
     Mirror,
     InternalName,
@@ -131,6 +132,18 @@ const PAIRS: &[FeaturePair] = &[
         "Topic '{topic}' is a schedule topic and would lose dead letters. Choose another dead-letter \
          topic.",
     ),
+    refused([Table, InternalName], CLUSTER_STATE, "Internal topics cannot have a table."),
+    refused(
+        [Table, Queue],
+        "The queue deletes settled records at once, before the table has them.",
+        "A queue cannot have a table: it deletes settled records before the table has them.",
+    ),
+    refused(
+        [Table, Schedule],
+        "The schedule topic deletes delivered records at once. Give the target a table instead.",
+        "A topic with drave.schedule.target cannot have a table, but its target can.",
+    ),
+    limited([Table, Compaction], "Compaction waits for the table, which keeps every change of a key."),
     limited([Tiering, Compaction], "Local segments are not compacted."),
     limited([Queue, DeletionProtection], "The queue still deletes settled records."),
     limited([Tiering, DeletionProtection], "Tiering cannot be disabled."),

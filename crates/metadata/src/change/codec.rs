@@ -113,6 +113,8 @@ kinds! {
     39, 1, TopicLoadSet;
     40, 1, BackupsPaused;
     41, 1, RestoreNoted;
+    42, 1, TableSet;
+    43, 1, TableRemoved;
 }
 
 /// Kind and version of a partition for which `is_at_rest` holds. The six lists at the end of version 4 are omitted.

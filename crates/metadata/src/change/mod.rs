@@ -13,6 +13,7 @@ mod mirror;
 mod object_store;
 mod partition;
 mod quota;
+mod table;
 mod token;
 
 pub use access::{
@@ -30,6 +31,7 @@ pub use mirror::{
 pub use object_store::{BackupPauses, StoreToken, TopicLoad, TopicLoadSet, TopicOrigin};
 pub use partition::{BackupRecovery, LogEnd, LogEndReport, PartitionImage, ReplicaPlacement};
 pub use quota::{ClientQuota, ClientQuotaRemoved};
+pub use table::{TableDefinition, TableRemoved};
 pub use token::{DelegationToken, DelegationTokenRemoved};
 
 use common::backup_catalog::BackupCatalog;
@@ -104,6 +106,9 @@ pub enum Change {
     TopicLoadSet(TopicLoadSet),
     BackupsPaused(BackupPauses),
     RestoreNoted(RestoredMetadata),
+    /// A table, new or dropped.
+    TableSet(TableDefinition),
+    TableRemoved(TableRemoved),
 }
 
 /// The consequences of the quorum's last resumption from outdated metadata. It needs `drave.version` 11.

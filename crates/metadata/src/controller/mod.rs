@@ -45,6 +45,7 @@ mod restore_topics;
 pub mod scenarios;
 mod scram_users;
 mod setting_levels;
+mod tables;
 mod tiering;
 mod topic_check;
 mod update_features;
@@ -87,6 +88,7 @@ pub use reassignments::{AlterReassignments, Reassignment};
 pub use releases::{ConfirmReleases, Released};
 pub use restore_topics::{FinishDeletions, RestoreTopics, TopicToRestore};
 pub use scram_users::{AlterScramUsers, ScramUserChange};
+pub use tables::EditTable;
 pub(crate) use update_features::lift_changes;
 pub use update_features::{ControllerFeatures, FeatureUpdate, UpdateDirection, UpdateFeatures};
 

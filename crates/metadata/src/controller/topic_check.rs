@@ -3,7 +3,7 @@
 
 use super::configs::values_of;
 use super::names::topic_name_error;
-use super::{ApiError, ItemResult, coordinator_topics, setting_levels, tiering};
+use super::{ApiError, ItemResult, coordinator_topics, setting_levels, tables, tiering};
 use crate::image::{ConfigResource, MetadataImage, ResourceKind};
 use common::types::ErrorCode;
 use config::{
@@ -132,6 +132,7 @@ impl TopicChange<'_> {
             self.check_pairs(&old, &new)?;
         }
         tiering::check_switch(&old, &new, config)
+            .and_then(|()| tables::check_switch(&old, &new, config))
             .map_err(|error| self.advise(error, "configure the object store"))?;
         let conflict = LimitConflict::find_new(&old, &new).filter(|_| !self.is_restore);
         conflict.map_or(Ok(()), |conflict| Err(invalid(conflict)))

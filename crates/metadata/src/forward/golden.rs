@@ -337,6 +337,9 @@ fn commands_for_the_object_store_keep_their_bytes() {
     pin("load_topic.begin", LoadTopic::Begin(Box::new(create)), Ok(()));
     pin("load_topic.finish", LoadTopic::Finish { topic: TOPIC, has_losses: true }, Ok(()));
     pin("pause_backups", PauseBackups(1..2), ());
+    pin("edit_table.create", EditTable::Create { topic: TOPIC, first_offsets: vec![1..2, 3..4] }, ());
+    pin("edit_table.drop", EditTable::Drop(TOPIC), ());
+    pin("edit_table.remove", EditTable::Remove(TOPIC), ());
 }
 
 #[test]

@@ -90,6 +90,8 @@ impl MetadataImage {
             Change::TopicLoadSet(set) => return self.topics.set_load(set),
             Change::BackupsPaused(pauses) => self.backup_pauses = Arc::new(pauses.clone()),
             Change::RestoreNoted(restored) => self.restored = Arc::new(restored.clone()),
+            Change::TableSet(table) => self.tables.insert_mut(table.id, Arc::new(table.clone())),
+            Change::TableRemoved(removed) => return self.tables.remove_mut(&removed.id),
             Change::StoreLeaseChanged(lease) => self.store_lease = Arc::new((**lease).clone()),
             Change::BackupsChanged(catalog) => self.backups = Arc::new((**catalog).clone()),
             Change::BalancerChanged(state) => self.balancer = Arc::new(state.clone()),

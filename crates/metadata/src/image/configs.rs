@@ -5,7 +5,7 @@ use crate::change::{ConfigRemoved, ConfigResource, ConfigSet, ResourceKind};
 use crate::principals::copy_target;
 use config::{
     GroupDeadLetters, MIN_INSYNC_REPLICAS, MinInsync, QUEUE_GROUPS, RedrivePolicy, StreamsGroupDefaults,
-    StreamsGroupSettings, StreamsMemberSettings, TopicSetting, is_queue,
+    StreamsGroupSettings, StreamsMemberSettings, TopicSetting, has_table, is_queue,
 };
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +23,8 @@ pub struct ConfigsImage {
     writers: RedBlackTreeSetSync<(String, ConfigResource)>,
     /// The topics that the balancer must not move.
     excluded: RedBlackTreeSetSync<ConfigResource>,
+    /// The topics whose records are added to a table.
+    with_table: RedBlackTreeSetSync<ConfigResource>,
     changed: ChangedKeys<ConfigResource>,
 }
 
@@ -92,6 +94,14 @@ impl ConfigsImage {
 
     pub fn excluded_from_balancing(&self) -> impl Iterator<Item = &String> {
         self.excluded.iter().map(|topic| &topic.name)
+    }
+
+    pub fn has_table(&self, topic: &str) -> bool {
+        self.with_table.contains(&ConfigResource::topic(topic))
+    }
+
+    pub(super) fn with_table(&self) -> impl Iterator<Item = &String> {
+        self.with_table.iter().map(|topic| &topic.name)
     }
 
     /// The first schedule that delivers to this topic.
@@ -211,9 +221,11 @@ impl ConfigsImage {
     fn index(&mut self, topic: &ConfigResource) {
         let own = self.values.get(topic);
         let is_excluded = self.is_excluded_from_balancing(&topic.name);
-        for (set, belongs) in
-            [(&mut self.queues, own.is_some_and(|own| is_queue(own))), (&mut self.excluded, is_excluded)]
-        {
+        for (set, belongs) in [
+            (&mut self.queues, own.is_some_and(|own| is_queue(own))),
+            (&mut self.excluded, is_excluded),
+            (&mut self.with_table, own.is_some_and(|own| has_table(own))),
+        ] {
             match (belongs, set.contains(topic)) {
                 (true, false) => set.insert_mut(topic.clone()),
                 (false, true) => _ = set.remove_mut(topic),

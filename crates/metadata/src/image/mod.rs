@@ -31,7 +31,7 @@ pub use super::change::{
 
 use super::change::{
     BackupPauses, BalancerState, DRAVE_VERSION, MirrorDefinition, MirrorMemory, MirrorMemorySet, MirrorSet,
-    RestoredMetadata, StoreToken,
+    RestoredMetadata, StoreToken, TableDefinition,
 };
 use common::backup_catalog::{BackupCatalog, RunningBackup};
 use common::quota::QuotaRules;
@@ -73,6 +73,8 @@ pub struct MetadataImage {
     pub mirrors: RedBlackTreeMapSync<String, Arc<MirrorDefinition>>,
     /// An empty memory is absent.
     pub mirror_memories: RedBlackTreeMapSync<String, MirrorMemory>,
+    /// By their own ids.
+    pub tables: RedBlackTreeMapSync<Uuid, Arc<TableDefinition>>,
 }
 
 impl MetadataImage {
@@ -159,6 +161,16 @@ impl MetadataImage {
         let resources = self.configs.iter().filter(is_wanted);
         let topics = resources.filter_map(move |(resource, _)| self.topics.by_name(&resource.name));
         topics.flat_map(|topic| topic.partition_ids())
+    }
+
+    /// The topics whose records are added to a table.
+    pub fn table_topics(&self) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.configs.with_table().filter_map(|name| self.topics.by_name(name))
+    }
+
+    /// The table of a topic, unless it is dropped.
+    pub(crate) fn table_of(&self, topic: Uuid) -> Option<&Arc<TableDefinition>> {
+        self.tables.values().find(|table| table.topic == topic && !table.is_dropped)
     }
 
     /// The topics with `drave.queue.groups`, each with its own settings.

@@ -133,6 +133,7 @@ impl MetadataImage {
             .chain(balancer)
             .chain(mirrors)
             .chain(memories)
+            .chain(self.tables.values().map(|table| Change::TableSet((**table).clone())))
     }
 
     fn restorable_changes(&self) -> impl Iterator<Item = Change> + '_ {

@@ -222,7 +222,7 @@ impl DirMaintenance {
             || !self.deletions.is_empty()
             || self.synced_bytes >= MAX_SYNCED_BYTES
             || self.has_compacted
-            || self.dir.space().is_low()
+            || self.dir.space().is_tight()
             || self.next_upkeep <= now
             || self.journal_due.is_some_and(|due| due <= now)
             || periodic.iter().any(|due| *due <= now)
@@ -255,6 +255,9 @@ impl DirMaintenance {
             self.apply_retention(RetentionRun::LowSpace, &self.replicas(), now, hold);
         } else if !urgent.is_empty() {
             self.apply_retention(RetentionRun::Requested, &urgent, now, hold);
+        }
+        if !is_low && self.dir.space().is_tight() {
+            self.release_table_records(now, hold);
         }
         self.checkpoint_due(now);
         if is_low {
@@ -373,6 +376,14 @@ impl DirMaintenance {
             let wall = hold.time_for(|| replica.reader().view().earliest_timestamp());
             retain(replica, run, Now { wall, ..now });
         }
+    }
+
+    /// Removes the records that retention has kept for tables, before the disk rejects producers.
+    fn release_table_records(&self, now: Now, hold: DeletionHold) {
+        let mut replicas = self.replicas();
+        replicas.retain(|replica| replica.table().is_enabled());
+        self.apply_retention(RetentionRun::LowSpace, &replicas, now, hold);
+        delete_old_segments(&replicas, Now { mono: Mono::MAX, ..now });
     }
 
     fn request_erasures(&self, replicas: &[Arc<Replica>], now: Wall) {

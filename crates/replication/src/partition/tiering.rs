@@ -373,6 +373,7 @@ impl TieringTask {
         // After an erasure, it is the backup that waits for the round.
         let is_forced = head.compacted_end.max(head.log_start) < goal;
         let end = if is_forced { sealed_end } else { sealed_end.min(self.replica.tiering().cleaner_limit()) };
+        let end = end.min(self.replica.table().removal_limit(self.replica.dir().space()));
         let due_below = |limit: Offset| policy.due(&head, limit.min(end), is_forced, now.wall);
         if round.is_none() && due_below(Offset::MAX).is_some() {
             let free = || self.tier.log.store.compactions.clone().try_acquire_owned().ok();

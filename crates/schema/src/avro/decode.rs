@@ -10,9 +10,9 @@ use storage::varint::{bytes_of, zigzag};
 const BASE_TEXT_BYTES: usize = 1 << 20;
 const TEXT_BYTES_PER_BYTE: usize = 8;
 
-struct Decoder<'a> {
-    schema: &'a AvroSchema,
-    input: &'a [u8],
+pub(super) struct AvroDecoder<'a> {
+    pub schema: &'a AvroSchema,
+    pub input: &'a [u8],
     out: String,
     max_text_bytes: usize,
     types: Option<&'a mut TypeCollector>,
@@ -31,21 +31,37 @@ impl AvroSchema {
     }
 
     fn read(&self, input: &[u8], types: Option<&mut TypeCollector>) -> SchemaResult<String> {
-        let max_text_bytes = BASE_TEXT_BYTES + TEXT_BYTES_PER_BYTE * input.len();
-        let mut decoder = Decoder { schema: self, input, out: String::new(), max_text_bytes, types };
+        let mut decoder = AvroDecoder { types, ..AvroDecoder::new(self, input) };
         match self.root {
             // Confluent's serializers write no length here.
             AvroType::Bytes => decoder.bytes("bytes", input.len(), None)?,
             _ => decoder.value(&self.root, MAX_VALUE_DEPTH)?,
         }
-        match decoder.input.len() {
-            0 => Ok(decoder.out),
-            left => Err(invalid(format!("{left} bytes remain after the value"))),
-        }
+        decoder.check_end().map(|()| decoder.out)
     }
 }
 
-impl<'a> Decoder<'a> {
+impl<'a> AvroDecoder<'a> {
+    #[inline]
+    pub fn new(schema: &'a AvroSchema, input: &'a [u8]) -> AvroDecoder<'a> {
+        let max_text_bytes = BASE_TEXT_BYTES + TEXT_BYTES_PER_BYTE * input.len();
+        AvroDecoder { schema, input, out: String::new(), max_text_bytes, types: None }
+    }
+
+    /// Reads the next value alone, into at most `max_bytes` of text.
+    pub fn part_as_json(&mut self, kind: &AvroType, max_bytes: usize) -> SchemaResult<&str> {
+        self.out.clear();
+        self.max_text_bytes = self.max_text_bytes.min(max_bytes);
+        self.value(kind, MAX_VALUE_DEPTH).map(|()| &*self.out)
+    }
+
+    pub fn check_end(&self) -> SchemaResult<()> {
+        match self.input.len() {
+            0 => Ok(()),
+            left => Err(invalid(format!("{left} bytes remain after the value"))),
+        }
+    }
+
     fn value(&mut self, kind: &AvroType, depth: usize) -> SchemaResult<()> {
         let depth = depth.checked_sub(1).ok_or_else(|| invalid(TOO_DEEP))?;
         let logical = if let AvroType::Logical(logical, _) = kind { Some(*logical) } else { None };
@@ -133,14 +149,11 @@ impl<'a> Decoder<'a> {
         self.push(open)?;
         let mut separator = "";
         loop {
-            let count = self.long()?;
+            let count = self.block()?;
             if count == 0 {
                 return self.push(close);
             }
-            if count < 0 {
-                let _block_bytes = self.long()?;
-            }
-            for _ in 0..count.unsigned_abs() {
+            for _ in 0..count {
                 self.push(std::mem::replace(&mut separator, ","))?;
                 item(self)?;
             }
@@ -187,19 +200,32 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn take(&mut self, len: usize) -> SchemaResult<&'a [u8]> {
+    /// The number of items in the next block of an array or a map. The last block has none.
+    #[inline]
+    pub fn block(&mut self) -> SchemaResult<u64> {
+        let count = self.long()?;
+        if count < 0 {
+            let _block_bytes = self.long()?;
+        }
+        Ok(count.unsigned_abs())
+    }
+
+    #[inline(always)]
+    pub fn take(&mut self, len: usize) -> SchemaResult<&'a [u8]> {
         self.input.split_off(..len).ok_or_else(|| invalid("the value ends too early"))
     }
 
-    fn array<const N: usize>(&mut self) -> SchemaResult<[u8; N]> {
+    pub fn array<const N: usize>(&mut self) -> SchemaResult<[u8; N]> {
         self.take(N)?.try_into().map_err(invalid)
     }
 
-    fn long(&mut self) -> SchemaResult<i64> {
+    #[inline(always)]
+    pub fn long(&mut self) -> SchemaResult<i64> {
         zigzag(i64::BITS, bytes_of(&mut self.input)).map_err(|_| invalid("a number is malformed or missing"))
     }
 
-    fn size(&mut self) -> SchemaResult<usize> {
+    #[inline(always)]
+    pub fn size(&mut self) -> SchemaResult<usize> {
         self.long()?.try_into().map_err(|_| invalid("a length or an index is negative"))
     }
 }

@@ -7,11 +7,14 @@ mod encode;
 mod identity;
 mod logical;
 mod parse;
+mod plan;
+mod visit;
 
 use crate::SchemaError;
 use crate::ordered_json::OrderedJson;
 use indexmap::{IndexMap, IndexSet};
 use logical::LogicalType;
+pub(crate) use plan::AvroPlan;
 
 /// Its named types refer to each other by position.
 pub(crate) struct AvroSchema {

@@ -4,12 +4,15 @@ mod compatibility;
 mod containers;
 mod effort;
 mod patterns;
+mod plan;
 mod shape;
+mod visit;
 
 use crate::ordered_json::OrderedJson;
 use crate::parsed::TextForm;
 use crate::{EncodedValue, SchemaResult, TypedEncoder, invalid};
 use percent_encoding::percent_decode_str;
+pub(crate) use plan::JsonPlan;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use shape::Subschema;

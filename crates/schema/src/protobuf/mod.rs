@@ -7,13 +7,16 @@ mod names;
 mod option_lists;
 mod option_values;
 mod options;
+mod plan;
 mod print;
 mod resolved;
 mod values;
+mod visit;
 
 use crate::parsed::TextForm;
 use crate::{SchemaError, SchemaResult, invalid};
 use base64::prelude::{BASE64_STANDARD, Engine};
+pub(crate) use plan::ProtobufPlan;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor};

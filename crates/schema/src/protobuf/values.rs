@@ -17,6 +17,8 @@ use storage::varint::{bytes_of, put_zigzag, zigzag};
 
 /// A decoded message takes up to 50 times as much memory.
 const MAX_VALUE_BYTES: usize = 4 << 20;
+/// The same limit for a part of a value, which shares its memory with a table's buffers.
+const MAX_PART_BYTES: usize = 512 << 10;
 const MAX_TEXT_BYTES: usize = 32 << 20;
 /// The levels for which an `Any` counts. Each one holds a copy of those within it.
 const ANY_DEPTH: usize = 20;
@@ -138,7 +140,7 @@ impl ProtobufSchema {
     }
 
     /// The messages that are no part of another one or of a service, and so are meant for records.
-    fn record_types(&self) -> &[MessageDescriptor] {
+    pub(super) fn record_types(&self) -> &[MessageDescriptor] {
         self.record_types.get_or_init(|| self.find_record_types())
     }
 
@@ -212,6 +214,18 @@ impl ProtobufSchema {
 
 fn is_well_known(name: &str) -> bool {
     name.starts_with("google.protobuf.")
+}
+
+/// The JSON of a message within a value. Fails rather than omit unknown fields.
+pub(super) fn part_as_json(kind: &MessageDescriptor, input: &[u8]) -> SchemaResult<String> {
+    if input.len() > MAX_PART_BYTES {
+        return Err(invalid(format!("a message that becomes JSON exceeds {} KiB", MAX_PART_BYTES >> 10)));
+    }
+    let message = DynamicMessage::decode(kind.clone(), input).map_err(invalid)?;
+    check_message(&message, MAX_VALUE_DEPTH / 2).ok_or_else(|| invalid(TOO_DEEP))?;
+    let mut types = TypeCollector::default();
+    note_fields(&message, &mut types, &mut |_, _| {});
+    types.types.incomplete.map_or_else(|| json_of(&message), |why| Err(invalid(why)))
 }
 
 fn json_of(message: &DynamicMessage) -> SchemaResult<String> {

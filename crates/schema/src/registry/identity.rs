@@ -6,7 +6,7 @@ use super::read::unknown_schema;
 use super::records::served;
 use super::routes::{RegistryCall, reply};
 use super::settings::IMPORT;
-use super::state::StoredVersion;
+use super::state::{RegistryState, StoredVersion};
 use super::{RegistryError, RegistryResult};
 use crate::parsed::TextForm;
 use crate::{ParsedSchema, SchemaImports, SchemaReference, SchemaSource, SchemaType, SubjectVersion};
@@ -67,12 +67,7 @@ impl SubmittedSchema {
 
 impl RegistryCall<'_> {
     pub fn parse(&self, source: &SchemaSource, form: TextForm) -> RegistryResult<(ParsedSchema, String)> {
-        let mut imports = SchemaImports::of(source.clone())?;
-        while let Some(reference) = imports.next_missing() {
-            let found = self.state.version(&reference.subject, reference.version);
-            let found = found.ok_or_else(|| missing_reference(&reference))?;
-            imports.add(reference.name, self.state.source(found).clone())?;
-        }
+        let imports = imports(self.state, source)?;
         self.parsed_bytes.update(|bytes| bytes + imports.bytes.max(MIN_PARSE_CHARGE));
         if self.parsed_bytes.get() > QUICK_PARSED_BYTES {
             self.begin_slow_work()?;
@@ -202,6 +197,16 @@ fn trimmed(contract: &Contract) -> Contract {
 /// Whether a valid schema is Protobuf in Base64.
 pub(super) fn is_descriptor(text: &str) -> bool {
     !text.trim().is_empty() && !text.contains([' ', '"', '{'])
+}
+
+pub(super) fn imports(state: &RegistryState, source: &SchemaSource) -> RegistryResult<SchemaImports> {
+    let mut imports = SchemaImports::of(source.clone())?;
+    while let Some(reference) = imports.next_missing() {
+        let found = state.version(&reference.subject, reference.version);
+        let found = found.ok_or_else(|| missing_reference(&reference))?;
+        imports.add(reference.name, state.source(found).clone())?;
+    }
+    Ok(imports)
 }
 
 fn missing_reference(SchemaReference { name, subject, version }: &SchemaReference) -> RegistryError {

@@ -15,6 +15,7 @@ mod ids;
 mod import;
 mod lookup;
 mod read;
+mod record_schemas;
 mod records;
 mod register;
 mod routes;
@@ -23,6 +24,7 @@ mod state;
 
 pub use access::topic_of;
 pub use error::{RegistryCode, RegistryError};
+pub use record_schemas::{SchemaMiss, parse_stored, readable_id};
 pub use records::{ParsedSchemaRecord, SchemaRecord};
 pub use state::{RegistryState, RegistryTotals};
 

@@ -12,10 +12,11 @@ use config::RemoteStorageSettings;
 use connector::StoreConnector;
 use directory::DirectoryBucket;
 use object_store::aws::{AmazonS3Builder, Checksum};
-use object_store::azure::MicrosoftAzureBuilder;
+use object_store::azure::{AzureConfigKey, MicrosoftAzureBuilder};
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::path::Path;
 use object_store::{ClientConfigKey, RetryConfig};
+use percent_encoding::percent_decode_str;
 use signing::YieldingCrypto;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -69,6 +70,22 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
     };
     let prefix = Path::from_url_path(url.path()).map_err(|error| invalid("url", error))?;
     Ok(Arc::new(CloudBucket { store, with_checksums, prefix, copies_asynchronously: url.scheme() == "az" }))
+}
+
+/// The store's URL as query engines expect it, without a final slash. They take paths literally, and Azure's have a
+/// scheme of their own.
+pub(crate) fn reader_url(settings: &RemoteStorageSettings) -> String {
+    let Some(Ok(url)) = settings.url.as_deref().map(Url::parse) else { return String::new() };
+    let path = percent_decode_str(url.path().trim_end_matches('/')).decode_utf8_lossy();
+    let host = url.host_str().unwrap_or_default();
+    if url.scheme() != "az" {
+        return format!("{}://{host}{path}", url.scheme());
+    }
+    let options = options(settings).unwrap_or_default().into_iter();
+    let azure =
+        options.fold(MicrosoftAzureBuilder::from_env(), |azure, (key, value)| azure.with_config(key, value));
+    let account = azure.get_config_value(&AzureConfigKey::AccountName).unwrap_or_default();
+    format!("abfss://{host}@{account}.dfs.core.windows.net{path}")
 }
 
 /// Opens a store that a user has named. The URL chooses only a bucket at the broker's own endpoint, or a directory that
@@ -147,6 +164,20 @@ mod tests {
             let error = opened.err().map(|error| error.to_string()).unwrap_or_default();
             assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{url}: {error}");
             assert!(!error.contains("hush"), "{error}");
+        }
+    }
+
+    #[test]
+    fn readers_get_the_url_in_their_own_form() {
+        for (url, options, expected) in [
+            ("s3://bucket/", "", "s3://bucket"),
+            ("gs://bucket/a/b/", "", "gs://bucket/a/b"),
+            ("file:///my%20store", "", "file:///my store"),
+            ("az://box/a", "account_name=shop", "abfss://box@shop.dfs.core.windows.net/a"),
+        ] {
+            let (url, options) = (Some(url.into()), Some(Secret::new(options)));
+            let settings = RemoteStorageSettings { url, options, ..BrokerConfig::default().remote_storage };
+            assert_eq!(reader_url(&settings), expected);
         }
     }
 

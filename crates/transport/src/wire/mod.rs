@@ -25,6 +25,7 @@ pub mod response_stream;
 pub mod sasl_login;
 pub mod single_produce;
 pub(crate) mod sink;
+pub mod tables;
 pub mod tagged;
 #[cfg(test)]
 mod tests;

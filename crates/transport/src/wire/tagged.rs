@@ -124,6 +124,10 @@ pub const PERMISSIONS: i32 = 10_021;
 pub const BACKUP_INSTANT: i32 = 10_022;
 /// Saves and restores the group of a deleted queue, in the messages of [`super::queues`].
 pub const QUEUE: i32 = 10_023;
+/// Lists and drops Iceberg tables, in the messages of [`super::tables`].
+pub const TABLE: i32 = 10_024;
+/// The work of an Iceberg table on its committer, and on the leaders of its partitions.
+pub const TABLE_STEP: i32 = 10_025;
 
 /// A field of ListGroups, without a value, which the response repeats. It then lists only the groups that can be
 /// pruned, each with this field: the milliseconds since its last use, the number of its offsets, and 1 if it is

@@ -7,6 +7,7 @@ mod mirrors;
 mod nodes;
 mod records;
 mod single_sign_on;
+mod tables;
 mod teams;
 
 use super::api::{AUTHORIZER, Visitor, with_console};

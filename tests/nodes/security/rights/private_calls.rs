@@ -56,6 +56,8 @@ fn calls() -> Vec<(i32, Bytes, &'static [&'static str])> {
         (TRANSACTION, json(r#"{"Sync":[{"topic":"NIL","partition":0},0]}"#), BROKERS),
         (QUEUE, json(r#"{"save":{"queue":"q","group":null,"parts":[]}}"#), EVERYBODY),
         (PERMISSIONS, json(r#"[3,2,["orders"]]"#), EVERYBODY),
+        (TABLE, json(r#"{"list":{"name":null,"with_progress":true}}"#), EVERYBODY),
+        (TABLE_STEP, json(r#"{"positions":[]}"#), BROKERS),
     ]
 }
 

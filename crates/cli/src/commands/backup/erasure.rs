@@ -2,6 +2,7 @@
 
 use super::tables::restore_points;
 use super::{check, run_job, show};
+use crate::operations::tables::table_warnings;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::visible;
 use crate::terminal::screen::Screen;
@@ -75,6 +76,10 @@ impl BackupEraseArgs {
         let range =
             before.map_or(String::new(), |offset| format!(" before offset {offset} of each partition"));
         let records = format!("the records of topic {}{range} from all backups", visible(&topic));
+        table_warnings(cluster, std::slice::from_ref(&topic))
+            .await
+            .into_iter()
+            .try_for_each(|it| screen.warn(it))?;
         let operation =
             |is_dry_run| BackupOperation::Erase(EraseOptions { topic: topic.clone(), before, is_dry_run });
         consent

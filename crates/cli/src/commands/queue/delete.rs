@@ -2,6 +2,7 @@
 
 use super::show::{PartKind, PartRow, inventory_with, rows};
 use crate::operations::backups::deletion_note;
+use crate::operations::tables::table_warnings;
 use crate::operations::topics;
 use crate::terminal::error::CommandError;
 use crate::terminal::output::Table;
@@ -42,6 +43,7 @@ pub(super) async fn delete(
     if let Some(note) = cluster.backup_overview().await.and_then(|it| deletion_note(&it, &topics, false)) {
         screen.warn(note)?;
     }
+    table_warnings(cluster, &topics).await.into_iter().try_for_each(|it| screen.warn(it))?;
     screen.bind_consent(deleted.iter().map(|part| format!("the deletion of {}", part.name)).collect())?;
     screen.confirm(&format!("Delete queue {queue} with its jobs, as listed?"), yes)?;
     // A person can take any time to answer.

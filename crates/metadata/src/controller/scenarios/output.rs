@@ -174,6 +174,8 @@ pub(super) fn change(change: &Change, before: &MetadataImage, after: &MetadataIm
         Change::StoreTokenSet(token) => format!("store token of broker {}", token.broker),
         Change::TopicLoadSet(set) => format!("restore {:?}", set.load),
         Change::BackupsPaused(pauses) => format!("backups paused {:?}", pauses.0),
+        Change::TableSet(table) => format!("table of {}, dropped {}", table.topic_name, table.is_dropped),
+        Change::TableRemoved(_) => "table removed".into(),
         Change::RestoreNoted(restored) => {
             let (hold, brokers) = (restored.holds_deletions, restored.with_logs_in_use.iter().map(|id| id.0));
             format!("restored metadata: holds deletions {hold}, logs in use on {:?}", Vec::from_iter(brokers))

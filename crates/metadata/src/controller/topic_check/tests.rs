@@ -34,6 +34,7 @@ fn settings(features: &[TopicFeature]) -> Overrides {
         SuspendedUploads => "remote.storage.enable=true remote.log.copy.disable=true",
         DeletionProtection => "drave.deletion.protection=true",
         SchemaValidation => "confluent.value.schema.validation=true",
+        Table => "drave.table.value=text",
         ScheduleTarget | DeadLetters | Mirror | InternalName => "",
     };
     features.iter().map(text).flat_map(values).collect()
@@ -274,7 +275,7 @@ fn a_stored_conflict_blocks_neither_other_changes_nor_its_removal() {
         cluster.store(&resource, settings(&pair.features));
         assert_eq!(cluster.alter(values("max.message.bytes=5000")), Ok(()), "{pair:?}");
         let plain = "cleanup.policy=delete drave.queue.groups= drave.schedule.target= remote.storage.enable=false \
-                     remote.log.delete.on.disable=true";
+                     remote.log.delete.on.disable=true drave.table.value=none";
         assert_eq!(cluster.alter(values(plain)), Ok(()), "{pair:?}");
         assert!(
             settings(&pair.features).is_empty() || cluster.alter(settings(&pair.features)).is_err(),

@@ -10,6 +10,7 @@ mod queue;
 mod recipients;
 mod schedule;
 mod schemas;
+mod table;
 mod tier;
 
 pub use backup::PinRequest;
@@ -18,6 +19,7 @@ pub use queue::{QueueBacklog, ReplicaQueue};
 pub use recipients::AllowedRecipients;
 pub use schedule::ReplicaSchedule;
 pub use schemas::{AcceptedSchemas, ReplicaSchemas};
+pub use table::ReplicaTable;
 pub use tier::{ReplicaTiering, TierUsage};
 
 pub(super) use copy_lag::CopyLag;
@@ -32,7 +34,7 @@ use common::types::Now;
 use std::sync::{Arc, OnceLock};
 use storage::batch::Prepared;
 use storage::log::LogReader;
-use storage::sync::ArcSwap;
+use storage::sync::{ArcSwap, Mutex};
 use storage::validate::{InvalidRecords, validate};
 
 /// The parts of a replica that need no lock.
@@ -53,6 +55,8 @@ pub(super) struct ReplicaFeatures {
     schedule: schedule::ScheduleState,
     /// Set once a record is validated against the schema registry.
     schemas: OnceLock<Box<schemas::SchemaValidation>>,
+    /// Set once the topic has a table.
+    table: OnceLock<Box<Mutex<table::TableHold>>>,
     /// Set by `partition::tiering`.
     tier: OnceLock<Arc<ReplicaTier>>,
 }
@@ -97,6 +101,10 @@ impl ReplicaFeatures {
 
     pub fn schemas<'a>(&'a self, replica: ReplicaView<'a>) -> ReplicaSchemas<'a> {
         ReplicaSchemas::new(&self.schemas, replica)
+    }
+
+    pub fn table<'a>(&'a self, replica: ReplicaView<'a>) -> ReplicaTable<'a> {
+        ReplicaTable::new(&self.table, replica)
     }
 
     pub fn tiering<'a>(&'a self, replica: ReplicaView<'a>) -> ReplicaTiering<'a> {

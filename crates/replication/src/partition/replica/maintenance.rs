@@ -281,6 +281,7 @@ impl Replica {
         if !self.dir().space().is_low() && first_dirty.max(self.published_offsets().log_start) >= goal {
             last_stable = last_stable.min(self.tiering().cleaner_limit());
         }
+        last_stable = last_stable.min(self.table().removal_limit(self.dir().space()));
         let newest = (config.min_lag_ms > 0)
             .then(|| Wall::from_unix_ms(now.wall.unix_ms().saturating_sub(config.min_lag_ms)));
         let found = self.reader.compactable(CompactionLimits { first_dirty, last_stable, newest })?;
@@ -334,6 +335,16 @@ impl Replica {
     pub fn unseen_by_cleaner(&self) -> Offset {
         let inner = self.inner.lock();
         inner.log.cleaner_end(inner.state.high_watermark()).min(inner.log.log_end_offset())
+    }
+
+    /// Compaction may have removed records below this offset, on the disk or in the object store.
+    pub fn compacted_below(&self) -> Offset {
+        let remote = self
+            .tiering()
+            .remote_log()
+            .filter(|_| self.tiering().is_tiered())
+            .and_then(|log| log.view().ok());
+        remote.map_or(0, |remote| remote.head.compacted_end).max(self.compacted_end().unwrap_or(0))
     }
 
     /// Whether a log that is truncated to `end` would lack keys, and has to start again instead.

@@ -48,8 +48,8 @@ use super::committer::Committer;
 use super::durability::{CommitStage, LogDurability};
 use super::faults::ReplicaHealth;
 use super::features::{
-    ReplicaFeatures, ReplicaFifo, ReplicaQueue, ReplicaSchedule, ReplicaSchemas, ReplicaTier, ReplicaTiering,
-    ReplicaView,
+    ReplicaFeatures, ReplicaFifo, ReplicaQueue, ReplicaSchedule, ReplicaSchemas, ReplicaTable, ReplicaTier,
+    ReplicaTiering, ReplicaView,
 };
 use super::retained::RetainedStart;
 use super::state::{Assignment, LogOffsets, RoleTransition, State};
@@ -247,6 +247,10 @@ impl Replica {
 
     pub fn schemas(&self) -> ReplicaSchemas<'_> {
         self.features.schemas(self.view())
+    }
+
+    pub fn table(&self) -> ReplicaTable<'_> {
+        self.features.table(self.view())
     }
 
     pub fn tiering(&self) -> ReplicaTiering<'_> {

@@ -33,6 +33,7 @@ pub struct ReplicaSettings {
     pub has_record_ttl: bool,
     /// `confluent.key.schema.validation` and `confluent.value.schema.validation`
     pub validates_schemas: [bool; 2],
+    pub has_table: bool,
     pub takes_dead_letters: bool,
     /// `None` if headers with times have no meaning in the topic.
     pub timing: Option<TimingRules>,
@@ -90,6 +91,7 @@ impl ReplicaSettings {
             may_delete: topic.cleanup.delete,
             has_record_ttl: topic.has_record_ttl,
             validates_schemas: [topic.validates_key_schemas, topic.validates_value_schemas],
+            has_table: policy.has(TopicFeature::Table),
             takes_dead_letters: topic.takes_dead_letters,
             timing: (is_schedule || has_ttl).then_some(timing),
             max_pending: Some(topic.schedule_max_records).filter(|limit| is_schedule && *limit >= 0),

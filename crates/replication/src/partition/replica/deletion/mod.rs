@@ -349,7 +349,12 @@ impl Replica {
         }
         let may_wait = || self.tiering().is_tiered() || !self.dir().space().is_low();
         let reserved = self.tiering().reserved_from().filter(|_| may_wait());
-        let removable_end = inner.state.high_watermark().min(reserved.unwrap_or(Offset::MAX));
+        let mut removable_end = inner.state.high_watermark().min(reserved.unwrap_or(Offset::MAX));
+        // The table of a tiered topic can read the records that local retention removes.
+        if !self.tiering().is_tiered() {
+            let due_end = || inner.log.removal_due_end(now).unwrap_or(0).min(removable_end);
+            removable_end = removable_end.min(self.table().retention_limit(self.dir().space(), due_end));
+        }
         let uploaded_end = self.tiering().verified_end().min(inner.offsets().last_stable);
         let retained = match run {
             RetentionRun::Periodic => inner.log.retain_uploaded(now, removable_end, uploaded_end),
@@ -637,6 +642,7 @@ impl Replica {
     /// Applies retention across both tiers, if this replica leads a tiered partition. Blocks.
     pub(in crate::partition) fn expire_tiered(&self, hold: DeletionHold) {
         if let Some((reason, epoch, start)) = self.tiering().expired(hold) {
+            let start = start.min(self.table().retention_limit(self.dir().space(), || start));
             // The next leader applies retention itself, and the replica has reported any storage error.
             let _ = self.delete_before(reason, epoch, start);
         }
