@@ -103,7 +103,7 @@ fn find<'a>(listing: &'a TableListing, name: &str) -> Result<&'a TableReport, Co
     let named = listing.tables.iter().filter(|table| table.name == name);
     match (named.min_by_key(|table| table.phase == TablePhase::Dropping), &listing.tables[..]) {
         (Some(table), _) | (None, [table]) => Ok(table),
-        (None, []) => Err(CommandError::Refused(format!(
+        (None, []) => Err(CommandError::NotFound(format!(
             "there is no table {name} that you may describe: see `drave table list`, or run `drave table create`"
         ))),
         (None, several) => {
