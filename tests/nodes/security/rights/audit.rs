@@ -14,7 +14,10 @@ use serde_json::json;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use transport::wire::integrity::IntegrityRequest;
-use transport::wire::tagged::{BACKUP, BALANCER, INTEGRITY, MIRROR, QUEUE, SCHEMA_REQUEST, SQS_SECRET};
+use transport::wire::tables::TableListing;
+use transport::wire::tagged::{
+    BACKUP, BALANCER, INTEGRITY, MIRROR, QUEUE, SCHEMA_REQUEST, SQS_SECRET, TABLE,
+};
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 
@@ -94,12 +97,35 @@ fn each_permitted_change_has_an_event_with_its_user_and_resource() {
     assert!(!broker.log().contains(&BASE64_STANDARD.encode(&token.hmac)));
 }
 
+/// Creates a topic with a table, and returns the id of the table.
+fn create_table(wire: &mut Wire, name: &str) -> uuid::Uuid {
+    use create_topics_request::{CreatableTopic, CreatableTopicConfig};
+    let setting =
+        CreatableTopicConfig::default().with_name(text("drave.table.value")).with_value(Some(text("text")));
+    let topic = CreatableTopic::default().with_name(TopicName(text(name))).with_configs(vec![setting]);
+    wire.create(topic.with_num_partitions(1).with_replication_factor(1));
+    let list = json!({"list": {"name": name, "with_progress": false}}).to_string();
+    let request = DescribeClusterRequest::default().with_unknown_tagged_field(TABLE, list.into());
+    let mut id = None;
+    wait_until("the table exists", || {
+        let listing: TableListing =
+            serde_json::from_slice(&wire.call(0, &request).unknown_tagged_fields[&TABLE]).unwrap();
+        id = listing.tables.first().and_then(|table| table.id);
+        id.is_some()
+    });
+    id.unwrap()
+}
+
 #[test]
 fn each_private_call_that_changes_something_has_an_event_without_secrets() {
     let port = Port::reserve();
     let registry = format!("127.0.0.1:{}", port.number());
-    let (broker, _ports) = start_with(&[("drave.schema.registry.listeners", &registry)], "info,openraft=off");
+    let store = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", store.path().display());
+    let settings = [("drave.schema.registry.listeners", &*registry), ("drave.remote.storage.url", &*url)];
+    let (broker, _ports) = start_with(&settings, "info,openraft=off");
     let mut wire = Wire::log_in(&broker.address(), ADMIN, ADMIN);
+    let table = create_table(&mut wire, "events");
     let source = json!({"bootstrap.servers": broker.address(), "ssl.key.password": "mirror-secret"});
     let options = json!({"topics": {"include": [], "exclude": []}, "groups": {"include": [], "exclude": []}, "copies_acls": false});
     let mirror = json!({"change": {"name": "m", "order": {"set": {"source": source, "options": options}}}});
@@ -119,12 +145,13 @@ fn each_private_call_that_changes_something_has_an_event_without_secrets() {
         (SCHEMA_REQUEST, schema.to_string().into(), "Subject:a/b", "success"),
         (SQS_SECRET, json!("nobody").to_string().into(), "User:nobody", "failure"),
         (QUEUE, json!({"save": {"queue": "jobs", "parts": []}}).to_string().into(), "Topic:jobs", "success"),
+        (TABLE, json!({"drop": {"id": table}}).to_string().into(), "Topic:events", "success"),
     ];
     wire.create_topic("jobs", 1);
     let audited =
         PRIVATE_CALLS.iter().filter(|row| ![AuditClass::NoEvent, AuditClass::Access].contains(&row.audit));
     assert!(audited.map(|row| row.tag).eq(calls.iter().map(|call| call.0)));
-    let names = ["Integrity", "Backup", "Balancer", "Mirror", "SchemaRegistry", "Sqs", "Queue"];
+    let names = ["Integrity", "Backup", "Balancer", "Mirror", "SchemaRegistry", "Sqs", "Queue", "Table"];
     for ((tag, field, resource, outcome), name) in calls.into_iter().zip(names) {
         wire.call(0, &DescribeClusterRequest::default().with_unknown_tagged_field(tag, field));
         let client = json!({"principal": "User:admin", "address": "127.0.0.1", "listener": "USERS", "client_id": "test"});
