@@ -4,7 +4,7 @@ use clap::Command;
 
 const GROUPS: &[(&str, &[&str])] = &[
     ("START A SERVER", &["serve", "dev"]),
-    ("WORK WITH RECORDS", &["topic", "produce", "consume", "group", "queue", "schema"]),
+    ("WORK WITH RECORDS", &["topic", "produce", "consume", "group", "queue", "schema", "table"]),
     ("FIND PROBLEMS", &["status", "ready", "disk", "client", "check", "debug"]),
     ("OPERATE A CLUSTER", &["config", "node", "partition", "balancer", "feature"]),
     ("CONTROL ACCESS", &["login", "logout", "user", "acl", "quota"]),
