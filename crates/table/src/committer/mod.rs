@@ -99,13 +99,13 @@ impl Committer<'_> {
 
     /// An outage of the store also ends the lease.
     fn first_cause(&self, error: TableError) -> TableError {
-        let outage = self
-            .tables
-            .store()
-            .ok()
-            .filter(|_| error == TableError::AwaitsLease)
-            .and_then(|it| it.any_outage());
-        outage.map_or(error, Into::into)
+        if error == TableError::AwaitsLease
+            && let Ok(store) = self.tables.store()
+            && let Some(outage) = store.any_outage()
+        {
+            return outage.into();
+        }
+        error
     }
 
     async fn wait(&mut self, session: &mut Option<Session>, pause: Duration) {
