@@ -1,4 +1,4 @@
-//! The retention that applies, and the tables of `docs/concepts/topic-features.md`.
+//! The retention that applies, and the tables of `docs/reference/topic-combinations.md`.
 
 use super::page::check_page;
 use crate::TopicFeature::*;
@@ -104,5 +104,5 @@ fn the_topic_features_page_is_up_to_date() {
         section("Features", &["feature", "a topic has it if"], all.map(|feature| describe(feature).to_vec())),
         section("Combinations", &["feature", "with", "combines", "explanation"], reasons),
     ];
-    check_page("concepts/topic-features.md", &sections.concat());
+    check_page("reference/topic-combinations.md", &sections.concat());
 }
