@@ -6,6 +6,7 @@ mod copied_records;
 mod dev;
 mod edited_exports;
 mod exit_status;
+mod guides;
 mod large_batches;
 mod log_content;
 mod log_levels;

@@ -1,5 +1,6 @@
 //! Runs the commands of docs/operate/troubleshooting.md, and of the pages that it leads to, as they are written.
 
+use super::guides::{Step, steps};
 use crate::fixtures::user::{User, documented};
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
@@ -41,11 +42,11 @@ pub fn follow_the_page(address: &str, is_kafka: bool) {
     }
     user.drave("group seek readers --topic orders --to start --yes").ok();
     let mut seen = BTreeSet::new();
-    for line in [PAGE].into_iter().chain(FURTHER_PAGES).flat_map(commands) {
-        if NEED_AN_INCIDENT.iter().any(|command| line.starts_with(command)) || !seen.insert(line) {
+    for Step { command: line, .. } in [PAGE].into_iter().chain(FURTHER_PAGES).flat_map(steps) {
+        if NEED_AN_INCIDENT.iter().any(|command| line.starts_with(command)) || !seen.insert(line.clone()) {
             continue;
         }
-        let output = user.run("sh", &["-c", line], "");
+        let output = user.run("sh", &["-c", &line], "");
         let is_refused = is_kafka && ONLY_DRAVE.iter().any(|command| line.starts_with(command));
         if is_refused {
             output.failed()
@@ -53,19 +54,6 @@ pub fn follow_the_page(address: &str, is_kafka: bool) {
             output.ok()
         };
     }
-}
-
-/// The commands of the `sh` and `console` blocks, in the order of the page.
-fn commands(page: &str) -> Vec<&str> {
-    let mut found = vec![];
-    for block in page.split("```").skip(1).step_by(2) {
-        match block.split_once('\n') {
-            Some(("sh", text)) => found.extend(text.lines()),
-            Some(("console", text)) => found.extend(text.lines().filter_map(|line| line.strip_prefix("$ "))),
-            _ => {}
-        }
-    }
-    found
 }
 
 /// The commands of a section with their output.
@@ -114,9 +102,9 @@ fn a_record_that_is_too_large_looks_and_passes_as_on_the_page() {
     let batch = batch_of(&vec![7; 2_000_000]);
     let is_accepted = || Wire::connect(&broker.address()).produce("orders", 0, batch.clone()).is_ok();
     assert!(!is_accepted());
-    let steps = samples("A record is too large");
-    await_status(&user, steps[0]);
-    let (raise, sample) = steps[1];
+    let shown = samples("A record is too large");
+    await_status(&user, shown[0]);
+    let (raise, sample) = shown[1];
     assert_eq!(user.types(raise), sample);
     wait_until("the broker accepts the batch", is_accepted);
 }

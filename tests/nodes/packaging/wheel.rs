@@ -3,6 +3,7 @@
 use crate::support::broker::this_build;
 use crate::support::process::{run, run_long};
 use crate::support::python::python;
+use crate::support::sample::blocks;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -36,10 +37,15 @@ fn the_fixtures_of_an_installed_wheel_serve_tests() {
     fs::create_dir(&temp).unwrap();
     fs::copy(Path::new(ROOT).join("tests/clients/wheel_fixtures.py"), folder.path().join("test_it.py"))
         .unwrap();
+    let example = blocks(include_str!("../../../docs/use/testing.md"), "python")[0];
+    fs::write(folder.path().join("test_page.py"), example).unwrap();
     let mut pytest = Command::new(bin.join("python"));
-    pytest.args(["-m", "pytest", "-q", "test_it.py"]).current_dir(&folder).env("TMPDIR", &temp);
+    pytest
+        .args(["-m", "pytest", "-q", "test_it.py", "test_page.py"])
+        .current_dir(&folder)
+        .env("TMPDIR", &temp);
     let report = run_long(&mut pytest, b"").failed();
-    assert!(report.contains("1 failed, 7 passed") && report.contains("::test_that_fails"), "{report}");
+    assert!(report.contains("1 failed, 8 passed") && report.contains("::test_that_fails"), "{report}");
     assert!(report.contains("Drave log") && report.contains("node 1: "), "{report}");
     let names: Vec<_> = fs::read_dir(&temp).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert!(!names.iter().any(|name| name.to_string_lossy().starts_with("drave")), "{names:?}");

@@ -29,9 +29,7 @@ fn the_first_commands_print_what_the_page_shows() {
 fn the_program_as_a_worker_prints_what_the_page_shows() {
     let page = include_str!("../../../docs/use/queues.md");
     let (_, rest) = page.split_once("## Any program as a worker").unwrap();
-    let broker = Broker::start(&[]);
-    User::of(&broker.address()).drave("queue create hooks --group callers").ok();
-    follow(rest.split_once("\n## ").unwrap().0, &broker.address());
+    follow(rest.split_once("\n## ").unwrap().0, &Broker::start(&[]).address());
 }
 
 #[test]

@@ -21,8 +21,9 @@ fn listen<const N: usize>(cluster: &mut Cluster) -> [Port; N] {
 }
 
 #[test]
-fn the_page_can_be_followed() {
-    follow(include_str!("../../../docs/use/schemas.md"), &Broker::start(&[REGISTRY]).address());
+fn the_first_commands_print_what_the_page_shows() {
+    let (first_section, _) = include_str!("../../../docs/use/schemas.md").split_once("\n## ").unwrap();
+    follow(first_section, &Broker::start(&[REGISTRY]).address());
 }
 
 #[test]

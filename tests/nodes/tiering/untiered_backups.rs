@@ -164,7 +164,7 @@ fn the_manual_leads_to_a_rehearsed_restore() {
     let (on_one_machine, _) = PAGE.split_once("## Back up a production cluster").unwrap();
     for (line, expected) in documented(on_one_machine) {
         let user = if line.contains("localhost:9192") { &rehearsal } else { &original };
-        let line = line.replace("file://$PWD/backups", &store.url()).replace(" -b localhost:9192", "");
+        let line = line.replace("file://$PWD/drave-bucket", &store.url()).replace(" -b localhost:9192", "");
         // Ids, times and sizes differ.
         let words = |text: &str| {
             let all = text.split_whitespace().filter(|word| word.chars().all(|it| it.is_ascii_lowercase()));
