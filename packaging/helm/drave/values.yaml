@@ -15,6 +15,8 @@ replicas: 3
 # Broker settings. The chart itself sets identities, listeners, directories and security.
 config:
   default.replication.factor: 3
+  # The cluster stores this value when it forms. Before you change it here, run
+  # drave config set node default min.insync.replicas=N
   min.insync.replicas: 2
   drave.balancer.enable: true
   # A pod is not ready until its replicas are in sync, however long that takes.

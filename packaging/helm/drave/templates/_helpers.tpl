@@ -122,6 +122,34 @@ helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 helm.sh/hook-output-log-policy: hook-succeeded,hook-failed
 {{- end }}
 
+{{/* A Job that can refuse an upgrade. Takes the root context, the name of a script in jobs/ and its argument. */}}
+{{- define "drave.upgradeCheck" -}}
+{{- $root := first . -}}
+{{- $check := index . 1 -}}
+---
+apiVersion: batch/v1
+kind: Job
+{{ include "drave.metadata" (list $root (print "-" $check)) }}
+  annotations:
+    helm.sh/hook: pre-upgrade
+    {{- include "drave.hookPolicies" $root | nindent 4 }}
+spec:
+  backoffLimit: 0
+  # Helm leaves a failed hook behind, and the next upgrade may not have this one.
+  ttlSecondsAfterFinished: 3600
+  template:
+    metadata:
+      labels: {{ merge (include "drave.releaseLabels" $root | fromYaml) $root.Values.podLabels | toJson }}
+    spec:
+      {{- include "drave.pod" $root | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: {{ $check }}
+          {{- include "drave.jobContainer" (list $root (print $check ".sh") (list (last .))) | nindent 10 }}
+          volumeMounts: {{- include "drave.mounts" $root | nindent 12 }}
+      volumes: {{- include "drave.volumes" $root | nindent 8 }}
+{{- end }}
+
 {{- define "drave.mounts" -}}
 - {name: config, mountPath: /etc/drave, readOnly: true}
 - {name: tmp, mountPath: /tmp}

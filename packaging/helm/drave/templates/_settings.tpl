@@ -52,6 +52,18 @@ drave.remote.storage.options={{ include "drave.properties" (list "" .) | trim | 
 {{- include "drave.properties" (list "" .Values.config) }}
 {{- end }}
 
+{{/* The properties of an installed pod or pod template. */}}
+{{- define "drave.propertiesOf" }}
+{{- range .spec.containers }}
+{{- range .env }}{{ if eq .name "SERVER_PROPERTIES" }}{{ .value }}{{ end }}{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The number that these properties give min.insync.replicas, if any. The last line counts. */}}
+{{- define "drave.minInsync" }}
+{{- regexFindAll "(?m)^min\\.insync\\.replicas=.*" . -1 | last | default "" | regexFind "=[0-9]+$" | trimPrefix "=" }}
+{{- end }}
+
 {{/* The brokers use PLAIN, because SCRAM credentials exist only once the cluster has formed. */}}
 {{- define "drave.authProperties" }}
 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
