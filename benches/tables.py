@@ -7,9 +7,11 @@ It needs the packages of tests/clients/requirements.txt, and a few GiB in TMPDIR
 import json
 import os
 import random
+import socket
 import statistics
 import subprocess
 import sys
+import tempfile
 import time
 import urllib.request
 from collections.abc import Callable, Iterator
@@ -36,10 +38,8 @@ DOUBLES = ["latitude", "longitude"]
 
 
 class Node:
-    def __init__(self, described: dict[str, Any]) -> None:
-        self.bootstrap: str = described["bootstrap_servers"]
-        self.registry: str = described["schema_registry_url"]
-        self.process = Path(f"/proc/{described['nodes'][0]['pid']}")
+    def __init__(self, bootstrap: str, registry: str, pid: int) -> None:
+        self.bootstrap, self.registry, self.process = bootstrap, registry, Path(f"/proc/{pid}")
 
     def drave(self, words: str) -> str:
         command = [DRAVE, *words.split(), "--bootstrap", self.bootstrap]
@@ -72,9 +72,28 @@ def disposable_node() -> Iterator[Node]:
     with subprocess.Popen([DRAVE, "dev"], stdout=subprocess.PIPE) as server:
         try:
             assert server.stdout
-            yield Node(json.loads(server.stdout.readline()))
+            described = json.loads(server.stdout.readline())
+            yield Node(described["bootstrap_servers"], described["schema_registry_url"], described["nodes"][0]["pid"])
         finally:
             server.terminate()
+
+
+@contextmanager
+def durable_node() -> Iterator[Node]:
+    """It syncs its log and its store, as by default. It takes no backups, which would run beside both measurements."""
+    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as other:
+        bootstrap, registry = (f"127.0.0.1:{it.getsockname()[1]}" for it in [one, other])
+    with tempfile.TemporaryDirectory() as folder:
+        settings = [f"listeners=PLAINTEXT://{bootstrap}", f"drave.schema.registry.listeners={registry}"]
+        settings += [f"log.dirs={folder}/log", f"drave.remote.storage.url=file://{folder}/store"]
+        settings += ["drave.http.listeners=", "drave.backup.interval.ms=0"]
+        with subprocess.Popen([DRAVE, *(f"--override={it}" for it in settings)], stderr=subprocess.DEVNULL) as server:
+            try:
+                node = Node(bootstrap, f"http://{registry}", server.pid)
+                node.drave("ready --wait 30s")
+                yield node
+            finally:
+                server.terminate()
 
 
 def order(rng: random.Random, nth: int) -> dict[str, Any]:
@@ -235,23 +254,28 @@ def p99_ms(producer: Producer, seconds: float) -> float:
     return 1000 * statistics.quantiles(times, n=100)[98]
 
 
+def latencies(node: Node) -> str:
+    values = orders(node, avro)
+    size = fill_topic(node, values)
+    send(node.producer(), "orders", values * (2 * size // sum(map(len, values))))
+    node.drave("topic create live")
+    client, alone, beside = node.producer(0), [], []
+    p99_ms(client, 2)
+    for _ in range(ROUNDS):
+        os.sync()
+        alone.append(round(p99_ms(client, 6), 2))
+        node.drave("table create orders")
+        beside.append(round(p99_ms(client, 6), 2))
+        assert not node.is_complete(), "the backfill has ended early"
+        node.drave("table drop orders --yes")
+        time.sleep(2)
+    return f"{sorted(alone)} ms, and {sorted(beside)} ms beside a backfill"
+
+
 def producer() -> None:
-    with disposable_node() as node:
-        values = orders(node, avro)
-        size = fill_topic(node, values)
-        send(node.producer(), "orders", values * (2 * size // sum(map(len, values))))
-        node.drave("topic create live")
-        client, alone, beside = node.producer(0), [], []
-        p99_ms(client, 2)
-        for _ in range(ROUNDS):
-            os.sync()
-            alone.append(round(p99_ms(client, 6), 2))
-            node.drave("table create orders")
-            beside.append(round(p99_ms(client, 6), 2))
-            assert not node.is_complete(), "the backfill has ended early"
-            node.drave("table drop orders --yes")
-            time.sleep(2)
-        print(f"p99 of a producer: {sorted(alone)} ms, and {sorted(beside)} ms beside a backfill")
+    for start in [disposable_node, durable_node]:
+        with start() as node:
+            print(f"p99 of a producer on a {start.__name__.replace('_', ' ')}: {latencies(node)}")
 
 
 MEASUREMENTS = {it.__name__: it for it in [conversion, query, memory, files, producer]}

@@ -77,7 +77,12 @@ impl BrokerComponents {
         clock: Clock,
         lifetime: DataLifetime,
     ) -> Result<BrokerComponents, BrokerError> {
-        let remote_store = RemoteStore::open(&config.remote_storage)?;
+        // The directory of `drave dev` has the nodes' logs and their default store. A user's store outlives it.
+        let disposable = match lifetime {
+            DataLifetime::Durable => None,
+            DataLifetime::Disposable => config.log_dirs.first().and_then(|dir| dir.parent()),
+        };
+        let remote_store = RemoteStore::open(&config.remote_storage, disposable)?;
         let descriptors = net::raise_descriptor_limit();
         // The metadata directory is usually one of the log directories, or in one.
         let metadata_dir = Some(&config.metadata_log_dir);

@@ -18,6 +18,7 @@ use common::types::Uuid;
 use config::RemoteStorageSettings;
 use serde::de::DeserializeOwned;
 use std::fmt;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use storage::kafka_uuid;
@@ -70,13 +71,17 @@ impl fmt::Debug for RemoteStore {
 
 impl RemoteStore {
     /// Sends no request, so that an outage does not prevent a start. `None` if no store is configured.
-    pub fn open(settings: &RemoteStorageSettings) -> Result<Option<Arc<RemoteStore>>, TierError> {
+    /// A store below the directory `disposable` is never synced.
+    pub fn open(
+        settings: &RemoteStorageSettings,
+        disposable: Option<&Path>,
+    ) -> Result<Option<Arc<RemoteStore>>, TierError> {
         backups::check_key(settings)?;
         let Some(url) = &settings.url else {
             let why = "drave.remote.storage.new.topics.enable requires drave.remote.storage.url";
             return if settings.tiers_new_topics { Err(TierError::Setting(why.into())) } else { Ok(None) };
         };
-        let bucket = bucket::simulated().map_or_else(|| buckets::open(url, settings), Ok)?;
+        let bucket = bucket::simulated().map_or_else(|| buckets::open(url, settings, disposable), Ok)?;
         Ok(Some(RemoteStore::new(bucket, settings.clone())))
     }
 

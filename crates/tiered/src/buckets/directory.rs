@@ -26,6 +26,8 @@ use tokio::time::Instant;
 
 /// A network file system that hangs must not occupy the threads that local logs need.
 const MAX_THREADS: usize = 8;
+/// If the directory shares a disk with the logs, their syncs wait behind this much.
+const SYNC_BYTES: usize = 1 << 20;
 const LOCK_FILE: &str = ".lock";
 /// A temporary file that has not changed for this time has no writer.
 const ABANDONED_AGE: Duration = Duration::from_secs(24 * 3600);
@@ -36,6 +38,8 @@ pub(super) struct DirectoryBucket {
     root: Arc<Path>,
     /// A user has named the directory, so only regular files within it exist.
     is_confined: bool,
+    /// False for a directory that is not used after a failure of the machine.
+    syncs: bool,
     threads: Arc<Semaphore>,
     /// The start of the current sweep interval, and the directories that have been swept in it.
     swept: Arc<Mutex<(Instant, BTreeSet<PathBuf>)>>,
@@ -53,7 +57,11 @@ impl DirectoryBucket {
     pub fn new(root: PathBuf) -> DirectoryBucket {
         let swept = Arc::new(Mutex::new((Instant::now(), BTreeSet::new())));
         let threads = Arc::new(Semaphore::new(MAX_THREADS));
-        DirectoryBucket { root: root.into(), is_confined: false, threads, swept }
+        DirectoryBucket { root: root.into(), is_confined: false, syncs: true, threads, swept }
+    }
+
+    pub fn disposable(root: PathBuf) -> DirectoryBucket {
+        DirectoryBucket { syncs: false, ..DirectoryBucket::new(root) }
     }
 
     pub fn confined(root: PathBuf) -> DirectoryBucket {
@@ -87,10 +95,10 @@ impl DirectoryBucket {
 
     async fn create(&self, name: &str) -> BucketResult<FileUpload> {
         let temporary = format!("{name}.{:016x}.tmp", random());
-        let sweeps = self.take_sweep(name);
+        let (sweeps, syncs) = (self.take_sweep(name), self.syncs);
         let top = name.split_once('/').filter(|_| sweeps).map(|(top, _)| self.root.join(top));
         self.run(&temporary, move |path| {
-            create_dir_durably(&RealDisk, parent(path))?;
+            if syncs { create_dir_durably(&RealDisk, parent(path))?; } else { fs::create_dir_all(parent(path))?; }
             let file = File::options().write(true).create_new(true).mode(FILE_MODE).open(path)?;
             if let Some(top) = &top {
                 // Earlier releases left it open. Some file systems have no permissions.
@@ -111,7 +119,7 @@ impl DirectoryBucket {
 impl Bucket for DirectoryBucket {
     async fn get(&self, name: &str) -> BucketResult<(Bytes, ObjectVersion)> {
         // A read-only medium has no fsync.
-        let syncs = !self.is_confined;
+        let syncs = self.syncs && !self.is_confined;
         let found = self.run(name, move |path| {
             if fs::metadata(path)?.len() > MAX_WHOLE_OBJECT_BYTES {
                 return Ok(None);
@@ -164,9 +172,11 @@ impl Bucket for DirectoryBucket {
 
     async fn copy(&self, from: &str, to: &str) -> BucketResult<()> {
         let mut upload = self.create(to).await?;
-        let temporary = self.root.join(&upload.temporary);
-        let copy =
-            move |path: &Path| fs::copy(path, &temporary).and_then(|_| File::open(temporary)?.sync_data());
+        let (temporary, syncs) = (self.root.join(&upload.temporary), self.syncs);
+        let copy = move |path: &Path| {
+            fs::copy(path, &temporary)?;
+            if syncs { File::open(temporary)?.sync_data() } else { Ok(()) }
+        };
         match self.run(from, copy).await {
             Ok(()) => upload.complete().await,
             failed => failed.and(upload.abort().await),
@@ -196,7 +206,7 @@ impl Bucket for DirectoryBucket {
 
 impl FileUpload {
     async fn rename_if(&self, condition: PutCondition) -> BucketResult<()> {
-        let temporary = self.bucket.root.join(&self.temporary);
+        let (temporary, syncs) = (self.bucket.root.join(&self.temporary), self.bucket.syncs);
         let renamed = self.bucket.run(&self.name, move |path| {
             let lock;
             if condition != PutCondition::Always {
@@ -212,7 +222,10 @@ impl FileUpload {
                 }
             }
             fs::rename(temporary, path)?;
-            File::open(parent(path))?.sync_all().map(|()| true)
+            if syncs {
+                File::open(parent(path))?.sync_all()?;
+            }
+            Ok(true)
         });
         if renamed.await? { Ok(()) } else { Err(BucketError::Conflict(self.name.clone())) }
     }
@@ -221,11 +234,16 @@ impl FileUpload {
 #[async_trait]
 impl MultipartUpload for FileUpload {
     async fn put_part(&mut self, bytes: Bytes) -> BucketResult<()> {
-        let (at, len) = (self.len, bytes.len() as u64);
+        let (at, len, syncs) = (self.len, bytes.len() as u64, self.bucket.syncs);
         let write = move |path: &Path| {
             let file = File::options().write(true).open(path)?;
-            file.write_all_at(&bytes, at)?;
-            file.sync_data()
+            for (piece, at) in bytes.chunks(SYNC_BYTES).zip((at..).step_by(SYNC_BYTES)) {
+                file.write_all_at(piece, at)?;
+                if syncs {
+                    file.sync_data()?;
+                }
+            }
+            Ok(())
         };
         self.bucket.run(&self.temporary, write).await?;
         self.len += len;

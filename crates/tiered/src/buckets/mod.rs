@@ -18,6 +18,7 @@ use object_store::path::Path;
 use object_store::{ClientConfigKey, RetryConfig};
 use percent_encoding::percent_decode_str;
 use signing::YieldingCrypto;
+use std::ffi::OsString;
 use std::fmt::Display;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -26,7 +27,15 @@ use url::Url;
 const FORMS: &str =
     "expected s3://bucket/prefix, gs://bucket/prefix, az://container/prefix or file:///directory";
 
-pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dyn Bucket>, TierError> {
+/// Azure sets the second one for a managed identity.
+const AZURE_VARIABLES: &[&str] = &["AZURE_", "IDENTITY_ENDPOINT"];
+
+/// A directory below `disposable` is never synced.
+pub(crate) fn open(
+    url: &str,
+    settings: &RemoteStorageSettings,
+    disposable: Option<&std::path::Path>,
+) -> Result<Arc<dyn Bucket>, TierError> {
     let url = Url::parse(url).map_err(|_| invalid("url", FORMS))?;
     if !url.username().is_empty() || url.password().is_some() || url.query().is_some() || url.port().is_some()
     {
@@ -37,34 +46,36 @@ pub(crate) fn open(url: &str, settings: &RemoteStorageSettings) -> Result<Arc<dy
     }
     // The three builders have the same methods, but no common trait.
     macro_rules! build {
-        ($builder:expr) => {{
+        ($builder:expr, $variables:expr) => {{
             let builder = $builder
                 .with_url(url.as_str())
                 .with_http_connector(StoreConnector { allows_metadata: settings.uses_instance_credentials })
                 // `RemoteStore` retries. The library would report the success of a conditional write as a conflict.
                 .with_retry(RetryConfig { max_retries: 0, ..RetryConfig::default() });
-            let options = options(settings)?.into_iter();
+            let options = variables($variables, std::env::vars_os()).chain(options(settings)?);
             let builder = options.fold(builder, |builder, (key, value)| builder.with_config(key, value));
             Arc::new(builder.build().map_err(|error| invalid("options", error))?)
         }};
     }
-    let s3 = || AmazonS3Builder::from_env().with_crypto_provider(Arc::new(YieldingCrypto));
+    let s3 = || AmazonS3Builder::new().with_crypto_provider(Arc::new(YieldingCrypto));
     let mut with_checksums = None;
     let store: Arc<dyn CloudStore> = match url.scheme() {
         "s3" => {
-            let store = build!(s3().with_checksum_algorithm(Checksum::SHA256));
+            let store = build!(s3().with_checksum_algorithm(Checksum::SHA256), &["AWS_"]);
             with_checksums = Some(Arc::new(ChecksumFallback { store, is_needed: false.into() }));
-            build!(s3())
+            build!(s3(), &["AWS_"])
         }
-        "gs" => build!(GoogleCloudStorageBuilder::from_env()),
-        "az" => build!(MicrosoftAzureBuilder::from_env()),
+        "gs" => build!(GoogleCloudStorageBuilder::new(), &["GOOGLE_"]),
+        "az" => build!(MicrosoftAzureBuilder::new(), AZURE_VARIABLES),
         "file" if settings.options.is_some() => {
             return Err(invalid("options", "a directory takes no options"));
         }
         "file" => {
-            return Ok(Arc::new(DirectoryBucket::new(
-                url.to_file_path().map_err(|()| invalid("url", FORMS))?,
-            )));
+            let root = url.to_file_path().map_err(|()| invalid("url", FORMS))?;
+            if disposable.is_some_and(|dir| root.starts_with(dir)) {
+                return Ok(Arc::new(DirectoryBucket::disposable(root)));
+            }
+            return Ok(Arc::new(DirectoryBucket::new(root)));
         }
         _ => return Err(invalid("url", FORMS)),
     };
@@ -81,9 +92,10 @@ pub(crate) fn reader_url(settings: &RemoteStorageSettings) -> String {
     if url.scheme() != "az" {
         return format!("{}://{host}{path}", url.scheme());
     }
-    let options = options(settings).unwrap_or_default().into_iter();
+    let options =
+        variables(AZURE_VARIABLES, std::env::vars_os()).chain(options(settings).unwrap_or_default());
     let azure =
-        options.fold(MicrosoftAzureBuilder::from_env(), |azure, (key, value)| azure.with_config(key, value));
+        options.fold(MicrosoftAzureBuilder::new(), |azure, (key, value)| azure.with_config(key, value));
     let account = azure.get_config_value(&AzureConfigKey::AccountName).unwrap_or_default();
     format!("abfss://{host}@{account}.dfs.core.windows.net{path}")
 }
@@ -109,9 +121,20 @@ pub(crate) fn open_for_user(
     let is_same_cloud =
         settings.url.as_ref().is_none_or(|own| own.starts_with(&format!("{}:", parsed.scheme())));
     let options = settings.options.clone().filter(|_| is_same_cloud);
-    open(url, &RemoteStorageSettings { options, ..settings.clone() }).map_err(|error| match error {
+    open(url, &RemoteStorageSettings { options, ..settings.clone() }, None).map_err(|error| match error {
         TierError::Setting(why) if why.starts_with("drave.remote.storage.url") => refusal(),
         error => error,
+    })
+}
+
+/// The options in the environment. They are trimmed like the others, because a Secret often ends in a line break.
+fn variables<K: FromStr>(
+    prefixes: &[&str],
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> impl Iterator<Item = (K, String)> {
+    environment.filter_map(move |(name, value)| {
+        let name = name.to_str().filter(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)))?;
+        Some((name.to_ascii_lowercase().parse().ok()?, value.to_str()?.trim().to_owned()))
     })
 }
 
@@ -160,11 +183,27 @@ mod tests {
         ] {
             let options = (!options.is_empty()).then(|| Secret::new(options));
             let opened =
-                open(url, &RemoteStorageSettings { options, ..BrokerConfig::default().remote_storage });
+                open(url, &RemoteStorageSettings { options, ..BrokerConfig::default().remote_storage }, None);
             let error = opened.err().map(|error| error.to_string()).unwrap_or_default();
             assert!(error.contains(expected) && error.is_empty() == expected.is_empty(), "{url}: {error}");
             assert!(!error.contains("hush"), "{error}");
         }
+    }
+
+    #[test]
+    fn the_variables_of_a_cloud_are_options_without_their_line_breaks() {
+        let environment = [
+            ("AZURE_STORAGE_ACCOUNT_KEY", "a2V5\n"),
+            ("IDENTITY_ENDPOINT", "http://identity\r\n"),
+            ("AZURE_UNKNOWN", "a"),
+            ("ACCESS_KEY", "b"),
+        ];
+        let environment = environment.into_iter().map(|(name, value)| (name.into(), value.into()));
+        let expected = [
+            (AzureConfigKey::AccessKey, "a2V5".into()),
+            (AzureConfigKey::MsiEndpoint, "http://identity".into()),
+        ];
+        assert_eq!(Vec::from_iter(variables(AZURE_VARIABLES, environment)), expected);
     }
 
     #[test]
