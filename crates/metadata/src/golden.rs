@@ -348,14 +348,14 @@ fn a_noted_restore_keeps_its_bytes() {
 fn tables() -> [Change; 2] {
     let [id, topic] = [7, 8].map(|byte| Uuid::from_bytes([byte; 16]));
     let (topic_name, first_offsets) = ("t".into(), vec![1..2, 3..4]);
-    let table = TableDefinition { id, topic, topic_name, first_offsets, is_dropped: true };
+    let table = TableDefinition { id, topic, topic_name, first_offsets, is_dropped: true, is_written: true };
     [Change::TableSet(table), Change::TableRemoved(TableRemoved { id })]
 }
 
 #[test]
 fn tables_keep_their_bytes() {
-    let set =
-        [&[0, 42, 1, 0, 0, 0, 42, 16][..], &[7; 16], &[16], &[8; 16], &[1, b't', 2, 2, 4, 6, 8, 1]].concat();
+    let set = [&[0, 42, 1, 0, 0, 0, 43, 16][..], &[7; 16], &[16], &[8; 16], &[1, b't', 2, 2, 4, 6, 8, 1, 1]]
+        .concat();
     let removed = [&[0, 43, 1, 0, 0, 0, 17, 16][..], &[7; 16]].concat();
     assert_eq!([set, removed].map(|pinned| Change::decode(&mut &pinned[..])), tables().map(Ok));
 }

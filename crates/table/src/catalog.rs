@@ -246,9 +246,10 @@ fn explain(name: &str, Staleness { lag, cause }: &Staleness) -> String {
         Some(lag @ 1..) => format!("lags {} behind its topic", counted(*lag, "offset")),
         _ => "has an unknown lag".into(),
     };
+    let first = if *cause == Some(TableError::Off) { "Turn it on" } else { "Retry" };
     let cause = cause.as_ref().map_or("it is still converting records".into(), ToString::to_string);
     format!(
-        "Table {name} {lag}: {cause}. Retry, or query {SNAPSHOT_NAMESPACE}.{name} for its last snapshot; see \
+        "Table {name} {lag}: {cause}. {first}, or query {SNAPSHOT_NAMESPACE}.{name} for its last snapshot; see \
          `drave table show {name}`"
     )
 }

@@ -12,6 +12,8 @@ pub(crate) enum TableError {
     AwaitsLease,
     #[error("its file {0} is missing, is corrupt, or was written by a later release")]
     Corrupt(String),
+    #[error("the object store lacks its files")]
+    Lost,
     #[error("another broker has committed to the table")]
     Superseded,
     #[error("{why}")]
@@ -70,6 +72,10 @@ impl TableError {
                     "restore the file, or run `drave table drop {topic}`, and create the table again from the log"
                 )
             }
+            TableError::Lost => format!(
+                "mount or restore the store in drave.remote.storage.url; if the files are gone for good, run `drave \
+                 table drop {topic}`, and create the table again from the log"
+            ),
             TableError::Forbidden { remedy, .. } => remedy.clone(),
             TableError::Parquet(_) => format!("this is a bug; {}", common::seam::PLEASE_REPORT),
             _ => "solve the other problems of the cluster".into(),

@@ -67,8 +67,28 @@ fn a_table_outlives_its_setting_and_its_topic_until_it_is_dropped() {
     house.sh("drave topic create t -c drave.table.value=bytes");
     assert_eq!([house.rows("topics.t"), house.rows(&format!("snapshots.{old}"))], [0, 1]);
     assert_eq!(house.rows_for("", &format!("topics.{old}")).unwrap_err().0, 404);
-    house.sh(&format!("drave table drop {old} -y"));
+    house.sh("drave table drop t -y");
+    house.user.refused("table drop t -y", &format!("use its full name: {old}"));
     assert_eq!(house.table_directories().len(), 1);
+    house.sh(&format!("drave table drop {old} -y"));
+    assert!(house.table_directories().is_empty());
+}
+
+#[test]
+fn a_table_whose_files_are_missing_stops_until_they_are_back() {
+    let mut house = Warehouse::start(1, &[]);
+    house.sh("drave topic create t; seq 3 | drave produce t; drave table create t");
+    assert_eq!(house.rows("topics.t"), 3);
+    let [present, away] = ["tables", "away"].map(|name| house.store.path().join(name));
+    std::fs::rename(&present, &away).unwrap();
+    house.sh("seq 2 | drave produce t");
+    assert!(house.rows_for("", "topics.t").unwrap_err().1.contains("lacks its files"));
+    assert!(house.cluster.node(1).terminate().success());
+    house.cluster.node(1).restart();
+    house.user.await_text("table list -o json", "lacks its files");
+    std::fs::remove_dir_all(&present).unwrap();
+    std::fs::rename(&away, &present).unwrap();
+    wait_until("the table continues", || house.rows_for("", "topics.t") == Ok(5));
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::terminal::screen::Screen;
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
 use client::{ClusterClient, ConfigOwner};
-use common::types::{Uuid, counted};
+use common::types::{ErrorCode, Uuid, counted};
 use config::TABLE_VALUE;
 use schema::registry::{RegistryRequest, path_segment};
 use serde_json::json;
@@ -81,11 +81,11 @@ impl TableArgs {
     ) -> Result<(), CommandError> {
         match self.action {
             TableAction::List => Ok(screen.show(overview(&list(cluster, None).await?.tables))?),
-            TableAction::Show(TableName { name }) => show(screen, &name, &list(cluster, Some(&name)).await?),
+            TableAction::Show(TableName { name }) => show(screen, &name, &look_up(cluster, &name).await?),
             TableAction::Create { topic, value } => create(cluster, screen, &topic, value).await,
             TableAction::Sql(TableName { name }) => {
                 screen.need_terminal()?;
-                let listing = list(cluster, Some(&name)).await?;
+                let listing = look_up(cluster, &name).await?;
                 let lines = statements(&listing, find(&listing, &name)?);
                 Ok(lines.iter().try_for_each(|line| writeln!(stdout(), "{}", visible(line)))?)
             }
@@ -96,6 +96,24 @@ impl TableArgs {
 
 async fn list(cluster: &mut ClusterClient, name: Option<&str>) -> Result<TableListing, CommandError> {
     Ok(cluster.tables(&TableRequest::List { name: name.map(Into::into), with_progress: true }).await?)
+}
+
+/// While a topic has the name, it never stands for the table of a deleted one, which a repeated drop would delete.
+async fn look_up(cluster: &mut ClusterClient, name: &str) -> Result<TableListing, CommandError> {
+    let listing = list(cluster, Some(name)).await?;
+    if listing.tables.is_empty() || listing.tables.iter().any(|table| table.name == name) {
+        return Ok(listing);
+    }
+    match cluster.topics(&[name.to_owned()]).await {
+        Err(error) if error.code() == Some(ErrorCode::UnknownTopicOrPartition) => Ok(listing),
+        Err(error) => Err(error.into()),
+        Ok(_) => {
+            let names = Vec::from_iter(listing.tables.iter().map(|table| &*table.name)).join(", ");
+            Err(CommandError::NotFound(format!(
+                "topic {name} has no table; for that of a deleted topic, use its full name: {names}"
+            )))
+        }
+    }
 }
 
 /// The name of a deleted topic stands for its table, unless that is ambiguous.
@@ -249,7 +267,7 @@ async fn drop_table(
     name: &str,
     yes: bool,
 ) -> Result<(), CommandError> {
-    let listing = list(cluster, Some(name)).await?;
+    let listing = look_up(cluster, name).await?;
     let table = find(&listing, name)?;
     let id = table.id.ok_or_else(|| {
         CommandError::Refused(format!(
@@ -287,7 +305,7 @@ async fn await_deletion(
             )));
         }
         if let Some((progress, left)) = progress.as_mut().zip(left) {
-            progress.show_line(&format!("{} left", counted(left, "file")))?;
+            progress.show_line(&format!("deleting {}", counted(left, "file")))?;
         }
         sleep(POLL_INTERVAL).await;
     }

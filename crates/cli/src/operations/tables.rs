@@ -22,7 +22,10 @@ fn warning(TableReport { name, progress, .. }: &TableReport) -> String {
     let mut text =
         format!("warning: table {name} keeps its {rows} until `drave table drop {}`", shell_word(name));
     if let Some(lag @ 1..) = progress.as_ref().and_then(|progress| progress.lag) {
-        text += &format!(", but lacks the last {} until a query adds them", counted(lag, "offset"));
+        text += &format!(
+            ", but lacks the last {}; to include them, query it before you delete them",
+            counted(lag, "offset")
+        );
     }
     text
 }

@@ -15,6 +15,8 @@ pub struct TableDefinition {
     pub first_offsets: Vec<Range<Offset>>,
     /// Its files are being deleted.
     pub is_dropped: bool,
+    /// It has had a commit, so a store without its files has lost them.
+    pub is_written: bool,
 }
 
 /// The files of a dropped table are gone.

@@ -21,6 +21,8 @@ pub enum EditTable {
     Drop(Uuid),
     /// The files of this dropped table are gone.
     Remove(Uuid),
+    /// The table has its first commit.
+    MarkWritten(Uuid),
 }
 
 impl Command for EditTable {
@@ -37,6 +39,7 @@ impl Command for EditTable {
                         topic_name: topic.name.clone(),
                         first_offsets: first_offsets.clone(),
                         is_dropped: false,
+                        is_written: false,
                     })
                 }))
             }
@@ -47,6 +50,11 @@ impl Command for EditTable {
             EditTable::Remove(id) => {
                 let table = image.tables.get(id).filter(|table| table.is_dropped);
                 Vec::from_iter(table.map(|table| Change::TableRemoved(TableRemoved { id: table.id })))
+            }
+            EditTable::MarkWritten(id) => {
+                let table = image.tables.get(id).filter(|table| !table.is_written);
+                let written = table.map(|table| TableDefinition { is_written: true, ..(**table).clone() });
+                Vec::from_iter(written.map(Change::TableSet))
             }
         };
         Ok((changes, ()))

@@ -340,6 +340,7 @@ fn commands_for_the_object_store_keep_their_bytes() {
     pin("edit_table.create", EditTable::Create { topic: TOPIC, first_offsets: vec![1..2, 3..4] }, ());
     pin("edit_table.drop", EditTable::Drop(TOPIC), ());
     pin("edit_table.remove", EditTable::Remove(TOPIC), ());
+    pin("edit_table.mark_written", EditTable::MarkWritten(TOPIC), ());
 }
 
 #[test]

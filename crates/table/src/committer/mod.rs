@@ -12,6 +12,7 @@ use common::retries::RetryBackoff;
 use config::TopicSetting;
 use futures_util::future::join;
 use metadata::change::TableDefinition;
+use metadata::controller::EditTable;
 use metadata::image::{ConfigResource, TopicImage};
 use round::{RoundEnd, TableRound};
 use std::sync::Arc;
@@ -159,10 +160,15 @@ impl Committer<'_> {
     }
 
     async fn load(&self) -> TableResult<Session> {
-        let log = TableLog::load(self.tables.files(self.table)?, self.table).await?;
+        let log = TableLog::load(self.tables.files(self.table)?, &*self.definition()?).await?;
         self.job.status.lock().gaps = log.current.progress.gaps.clone();
         self.job.versions.send_replace(Some(log.current.clone()));
         Ok(Session { log, merges: JoinSet::new(), merging_for: 0, merge_failure: None })
+    }
+
+    /// Unlike `self.table`, it tells whether the table has been written since this task began.
+    fn definition(&self) -> TableResult<Arc<TableDefinition>> {
+        self.tables.broker.metadata.peek().tables.get(&self.table.id).cloned().ok_or(TableError::NoCommitter)
     }
 
     fn now(&self) -> i64 {
@@ -214,6 +220,10 @@ impl Committer<'_> {
         draft.merging_for = (!open.merges.is_empty()).then_some(open.merging_for);
         let number = draft.number;
         open.log.commit(draft).await?;
+        if open.log.current.number > 0 && !self.definition()?.is_written {
+            let mark = EditTable::MarkWritten(self.table.id);
+            self.tables.broker.metadata.submit(mark).await.map_err(TableError::of_controller)?;
+        }
         if open.log.current.number == number {
             self.job.status.lock().gaps = open.log.current.progress.gaps.clone();
             self.job.versions.send_replace(Some(open.log.current.clone()));

@@ -112,6 +112,7 @@ impl TableLog {
         if !needs_snapshot && !is_overdue && draft.progress == old.progress {
             return Ok(());
         }
+        let is_hint_unchanged = self.check_hint().await?;
         let mut metadata = old.metadata.clone();
         (metadata.location, metadata.last_updated_ms) = (location, draft.now);
         let schema = metadata.set_own_properties(&draft.progress, &draft.columns);
@@ -136,9 +137,22 @@ impl TableLog {
             PutCondition::IfAbsent,
         )
         .await?;
-        raise_hint(&self.files, number).await?;
+        // This proves that the metadata file is a commit, and has not taken the name of a deleted one.
+        put_contested(&self.files, HINT, number.to_string(), is_hint_unchanged).await?;
         self.current = Arc::new(Version { number, progress, columns, contents, metadata });
         Ok(())
+    }
+
+    /// Checks that the store has the current version: a directory can have been unmounted, or put back from a copy.
+    async fn check_hint(&self) -> TableResult<PutCondition> {
+        match read_hint(&self.files).await? {
+            None if self.current.number == 0 => Ok(PutCondition::IfAbsent),
+            None => Err(TableError::Lost),
+            Some((hinted, version)) if hinted == self.current.number => {
+                Ok(PutCondition::IfUnchanged(version))
+            }
+            Some(_) => Err(TableError::Superseded),
+        }
     }
 
     /// Returns the name of the manifest list.
@@ -190,6 +204,9 @@ pub(crate) async fn read_latest(files: &TableFiles, table: &TableDefinition) -> 
         (number, latest) = (number + 1, Some(bytes));
     }
     if hinted == 0 && latest.is_none() {
+        if table.is_written {
+            return Err(TableError::Lost);
+        }
         let (progress, metadata) =
             (StoredProgress::starting_at(&table.first_offsets), TableMetadata::new(table.id));
         return Ok(Version {

@@ -36,7 +36,14 @@ fn files_at(url: &str, bucket: &StepBucket) -> TableFiles {
 
 fn definition() -> TableDefinition {
     let (id, topic) = (Uuid::nil(), Uuid::nil());
-    TableDefinition { id, topic, topic_name: "t".into(), first_offsets: vec![], is_dropped: false }
+    TableDefinition {
+        id,
+        topic,
+        topic_name: "t".into(),
+        first_offsets: vec![],
+        is_dropped: false,
+        is_written: false,
+    }
 }
 
 impl Writer {

@@ -5,9 +5,10 @@ use super::super::cleaner::{GRACE, clean};
 use super::super::contents::TableContents;
 use super::super::names::{HINT, metadata_file};
 use super::bucket::StepBucket;
-use super::{HOUR, Writer, files_at};
+use super::{HOUR, TableLog, Writer, definition, files_at};
 use crate::error::TableError;
 use common::types::Wall;
+use metadata::change::TableDefinition;
 use proptest::prelude::*;
 use transport::wire::tables::GapCause;
 
@@ -115,6 +116,20 @@ async fn a_table_without_its_metadata_is_not_taken_for_a_new_one() {
     bucket.0.lock().commits.clear();
     bucket.0.lock().present.remove(&metadata_file(2));
     assert_eq!(Writer::load(&bucket).await.err(), Some(TableError::Corrupt(metadata_file(2))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_table_waits_for_a_store_that_has_lost_its_files() {
+    let bucket = StepBucket::default();
+    let mut writer = with_rounds(&bucket, 2, 1).await;
+    let original = std::mem::take(&mut *bucket.0.lock());
+    assert_eq!(writer.append(1, 0).await, Err(TableError::Lost));
+    let written = TableDefinition { is_written: true, ..definition() };
+    assert_eq!(TableLog::load(writer.files.clone(), &written).await.err(), Some(TableError::Lost));
+    *bucket.0.lock() = original;
+    writer.log = TableLog::load(writer.files.clone(), &written).await.unwrap();
+    writer.append(1, 0).await.unwrap();
+    assert_eq!(writer.rows(), 3);
 }
 
 #[test]
