@@ -144,6 +144,7 @@ fn serve(args: &Args) -> ExitCode {
 }
 
 fn run_node(loaded: Loaded, dev_task: Option<DevNodeTask>) -> ExitCode {
+    signals::reap_orphans();
     start_log();
     tracing::info!(node = loaded.config.node_id.0, "starting Drave {}", release());
     let committing = COMMITTER_THREADS * loaded.config.log_dirs.len();

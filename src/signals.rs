@@ -1,6 +1,6 @@
 //! Signal handling. The handlers stay installed, so that a second signal does not interrupt a clean stop.
 
-use rustix::process::Signal as Number;
+use rustix::process::{Signal as Number, WaitOptions, getpid, wait};
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -39,6 +39,18 @@ impl Signals {
             _ = hang_up => Number::HUP,
         }
     }
+}
+
+/// The first process of a container inherits all orphans, such as those of health checks. Without this, each one that
+/// has ended would count against the container's limit of processes. The caller cannot wait for children afterwards.
+pub fn reap_orphans() {
+    if !getpid().is_init() {
+        return;
+    }
+    // SAFETY: the call installs no handler. The kernel then removes each child when it ends.
+    unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
+    // These have ended while the start script was running.
+    while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
 }
 
 /// Looks `signal` up in the text of `/proc/self/status`. Its mask has one bit for each signal, with signal 1 as the

@@ -154,3 +154,28 @@ fn further_signals_do_not_interrupt_a_clean_stop() {
     assert!(status.success(), "{status}");
     assert!(node.folder.path().join("data/.kafka_cleanshutdown").is_file());
 }
+
+/// Includes those that have ended, but were not waited for.
+fn children(parent: &str) -> Vec<String> {
+    let statuses = std::fs::read_dir("/proc").unwrap().flatten().filter_map(|process| {
+        let status = std::fs::read_to_string(process.path().join("status")).ok()?;
+        Some((process.file_name().into_string().ok()?, status))
+    });
+    statuses
+        .filter(|(_, status)| status.contains(&format!("\nPPid:\t{parent}\n")))
+        .map(|(id, _)| id)
+        .collect()
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_first_process_of_a_container_reaps_orphans() {
+    // One orphan ends before the server starts, and one after it serves.
+    let script = r#"mkfifo go; (true &); (read line <go; (true &)) & exec "$0" "$@""#;
+    let mut node = Node::start_by(&["unshare", "--pid", "--kill-child", "sh", "-c", script], Stdio::null());
+    node.serves();
+    let [server] = &children(&node.child.id().to_string())[..] else { panic!("unshare has one child") };
+    wait_until("only the reader is left", || children(server).len() == 1);
+    std::fs::write(node.folder.path().join("go"), "\n").unwrap();
+    wait_until("no process is left", || children(server).is_empty());
+}
