@@ -8,7 +8,7 @@ mod manual;
 pub mod unknown_word;
 
 use crate::commands::check::MetadataLogCheck;
-use crate::operations::health::explain_outage;
+use crate::operations::health::{announce_outage, explain_outage};
 use crate::operations::log_dir::{METADATA_LOSS, MetadataLoss};
 use crate::operations::schemas::decoder::GroupRecordDecoder;
 use crate::terminal::error::CommandError;
@@ -182,7 +182,9 @@ impl ProgramCommand {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let explains_itself =
             matches!(self, ProgramCommand::Status(_) | ProgramCommand::Ready(_) | ProgramCommand::Login(_));
-        let mut outcome = runtime.block_on(async {
+        // These run for long, and report their own delays.
+        let is_stream = matches!(self, ProgramCommand::Consume(_) | ProgramCommand::Produce(_));
+        let command = async {
             match self {
                 ProgramCommand::Topic(args) => args.run().await,
                 ProgramCommand::Group(args) => args.run().await,
@@ -216,6 +218,13 @@ impl ProgramCommand {
                 | ProgramCommand::Links { .. }
                 | ProgramCommand::Dev(_)
                 | ProgramCommand::Serve(_) => Ok(()),
+            }
+        };
+        let mut outcome = runtime.block_on(async {
+            tokio::select! {
+                biased;
+                outcome = command => outcome,
+                never = announce_outage(), if !explains_itself && !is_stream => match never {},
             }
         });
         if !explains_itself {

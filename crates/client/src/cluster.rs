@@ -5,7 +5,7 @@ use super::error::ClientError;
 use super::link::{Connector, HostBroker};
 use super::retries::{FAILOVER_TIME, RetryBudget};
 use common::types::NamedPartition;
-use common::types::{ErrorCode, FetchOrder, PartitionTurn, Wall};
+use common::types::{ErrorCode, FetchOrder, PartitionTurn};
 use config::{ClientConfig, HostPort};
 use futures_util::future::join_all;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use transport::dialer::Dialer;
+use transport::tls::CertificateExpiry;
 use transport::wire::tagged;
 
 /// The newest version of Metadata that names topics in every case.
@@ -472,7 +473,7 @@ impl ClusterClient {
     }
 
     /// The end of the certificate of each broker with an open connection, by id.
-    pub fn certificate_ends(&self) -> impl Iterator<Item = (i32, Wall)> {
+    pub fn certificate_ends(&self) -> impl Iterator<Item = (i32, CertificateExpiry)> {
         let known = self.open.iter().filter(|(id, _)| **id >= 0);
         known.filter_map(|(id, connection)| Some((*id, connection.certificate_end()?)))
     }

@@ -4,7 +4,6 @@ use super::error::{ClientError, CloseCause};
 use super::link::{Connector, HostBroker, Link, OpenLink};
 use crate::error::TlsRequired;
 use bytes::{Bytes, BytesMut};
-use common::types::Wall;
 use config::HostPort;
 use futures_util::future::select_all;
 use kafka_protocol::messages::{
@@ -20,6 +19,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 use transport::messages::apis::name_or_key;
+use transport::tls::CertificateExpiry;
 use transport::wire::codec::decode_response;
 use transport::wire::header::COMMAND_CLIENT_ID;
 use transport::wire::tagged;
@@ -199,7 +199,7 @@ impl ClientConnection {
     }
 
     /// The end of the broker's certificate. `None` without TLS.
-    pub fn certificate_end(&self) -> Option<Wall> {
+    pub fn certificate_end(&self) -> Option<CertificateExpiry> {
         self.link.certificate_end()
     }
 

@@ -4,7 +4,6 @@ use crate::error::TlsRequired;
 use crate::lane::LinkLane;
 use bytes::buf::Limit;
 use bytes::{Buf, BufMut, Bytes};
-use common::types::Wall;
 use config::HostPort;
 use std::collections::VecDeque;
 use std::fmt::{self, Debug};
@@ -15,7 +14,7 @@ use std::task::{Context, Poll, Waker, ready};
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::Instant;
 use transport::dialer::{Dialed, Dialer};
-use transport::tls::{Stream, is_alert};
+use transport::tls::{CertificateExpiry, Stream, is_alert};
 use transport::wire::header::COMMAND_CLIENT_ID;
 
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
@@ -130,9 +129,9 @@ impl Link {
     }
 
     /// The end of the broker's certificate. `None` without TLS.
-    pub fn certificate_end(&self) -> Option<Wall> {
+    pub fn certificate_end(&self) -> Option<CertificateExpiry> {
         match &self.way {
-            Way::Network(stream, _) => stream.peer_valid_until(),
+            Way::Network(stream, _) => stream.peer_expiry(),
             Way::Process(..) => None,
             Way::Shared(lane) => lane.with_link(|link| link.certificate_end()),
         }

@@ -20,8 +20,6 @@ pub const CLOCK: &str = "clock";
 pub const MAX_DISK_SILENCE: Duration = Duration::from_secs(10);
 /// A controller that has not responded for longer counts as missing.
 pub const MAX_VOTER_SILENCE: Duration = Duration::from_secs(10);
-/// A certificate with less time left is a problem.
-pub const CERTIFICATE_NOTICE: Duration = Duration::from_secs(30 * 24 * 3600);
 /// Group names and setting values can have 32 KiB.
 const MAX_TEXT_CHARS: usize = 1_000;
 

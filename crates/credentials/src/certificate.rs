@@ -1,7 +1,15 @@
-//! The subjects of certificates as Java writes them, and the end of their validity.
+//! The subjects of certificates as Java writes them, and when they need a renewal.
 
 use common::types::Wall;
+use std::time::Duration;
 use x509_parser::prelude::*;
+
+const MINUTE: u64 = 60;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+const LONGEST_NOTICE: Duration = Duration::from_secs(30 * DAY);
+/// The renewal is overdue in the last fifth of a lifetime. Automated CAs renew when a third is left.
+const NOTICE_SHARE: u32 = 5;
 
 /// Attributes that Java names in a distinguished name. Others appear by their object identifier.
 const NAMED_ATTRIBUTES: [(&str, &str); 9] = [
@@ -24,10 +32,41 @@ pub fn distinguished_name(certificate: &[u8]) -> Option<String> {
     Some(parts.into_iter().rev().collect::<Vec<_>>().join(","))
 }
 
-/// The time after which a certificate is invalid. `None` if it is malformed.
-pub fn valid_until(certificate: &[u8]) -> Option<Wall> {
-    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
-    Some(Wall::from_unix_ms(parsed.validity().not_after.timestamp().saturating_mul(1000)))
+/// The end of one certificate's validity. The earliest sorts first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct CertificateExpiry {
+    pub at: Wall,
+    notice: Duration,
+    /// The subject and the serial number, which are the same on all nodes that share the certificate.
+    name: String,
+}
+
+impl CertificateExpiry {
+    /// `None` if the certificate is malformed.
+    pub fn of(certificate: &[u8]) -> Option<CertificateExpiry> {
+        let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+        let wall = |time: ASN1Time| Wall::from_unix_ms(time.timestamp().saturating_mul(1000));
+        let (start, at) = (wall(parsed.validity().not_before), wall(parsed.validity().not_after));
+        let name = format!("{} with serial number {:X}", distinguished_name(certificate)?, parsed.serial);
+        let notice = (at.since(start) / NOTICE_SHARE).min(LONGEST_NOTICE);
+        Some(CertificateExpiry { at, notice, name: name.trim_start().to_owned() })
+    }
+
+    /// Names the certificate and the time that is left. `None` while its renewal is not overdue.
+    pub fn overdue(&self, now: Wall) -> Option<String> {
+        let (left, name) = (self.at.since(now), &self.name);
+        if left.is_zero() {
+            return Some(format!("certificate {name} has expired"));
+        }
+        if left >= self.notice {
+            return None;
+        }
+        // One coarse unit, so that nodes that are asked at the same time agree.
+        let seconds = left.as_secs().max(1);
+        let units = [(DAY, 'd'), (HOUR, 'h')].into_iter().find(|(unit, _)| seconds > 2 * unit);
+        let (unit, symbol) = units.unwrap_or((MINUTE, 'm'));
+        Some(format!("certificate {name} expires in {}{symbol}", seconds.div_ceil(unit)))
+    }
 }
 
 fn relative_name(part: &RelativeDistinguishedName<'_>) -> String {
@@ -111,11 +150,28 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_the_validity_is_read() {
-        let mut params = rcgen::CertificateParams::default();
-        params.not_after = rcgen::date_time_ymd(2030, 1, 1);
-        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
-        assert_eq!(valid_until(certificate.der()), Some(Wall::from_unix_ms(1_893_456_000_000)));
+    fn a_renewal_is_overdue_for_the_last_fifth_of_a_lifetime_and_at_most_30_days() {
+        for (lifetime, left, expected) in [
+            (365 * DAY, 31 * DAY, None),
+            (365 * DAY, 29 * DAY, Some("expires in 29d")),
+            (90 * DAY, 29 * DAY, None),
+            (90 * DAY, 17 * DAY, Some("expires in 17d")),
+            (7 * DAY, 7 * DAY, None),
+            (7 * DAY, 2 * DAY, None),
+            (7 * DAY, 33 * HOUR, Some("expires in 33h")),
+            (HOUR, 11 * MINUTE, Some("expires in 11m")),
+            (HOUR, 0, Some("has expired")),
+        ] {
+            let mut params = rcgen::CertificateParams::default();
+            params.serial_number = Some(0x4f3a.into());
+            params.not_after = rcgen::date_time_ymd(2030, 1, 1);
+            params.not_before = params.not_after - Duration::from_secs(lifetime);
+            let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+            let now = Wall::from_unix_ms(1_893_456_000_000).minus(Duration::from_secs(left));
+            let text =
+                |state| format!("certificate CN=rcgen self signed cert with serial number 4F3A {state}");
+            assert_eq!(CertificateExpiry::of(certificate.der()).unwrap().overdue(now), expected.map(text));
+        }
     }
 
     proptest! {
@@ -123,7 +179,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_read_or_refused(bytes: Vec<u8>) {
-            let _ = (distinguished_name(&bytes), valid_until(&bytes));
+            let _ = (distinguished_name(&bytes), CertificateExpiry::of(&bytes));
         }
     }
 }

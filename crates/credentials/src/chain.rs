@@ -1,6 +1,6 @@
 //! A node's own certificate chain: when it expires, and whether another one renews it.
 
-use crate::certificate::{distinguished_name, valid_until};
+use crate::certificate::{CertificateExpiry, distinguished_name};
 use crate::key_store::TlsRole;
 use crate::verifier::{CertificateVerifier, has_signed};
 use common::types::Wall;
@@ -13,12 +13,12 @@ use x509_parser::prelude::*;
 
 type Certificates = [CertificateDer<'static>];
 
-/// The first end of validity in a chain.
+/// The end of one certificate in a chain.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ChainExpiry {
-    pub at: Wall,
-    /// The subject of the CA that expires. `None` for the node's own certificate.
-    pub authority: Option<String>,
+    pub certificate: CertificateExpiry,
+    /// False for the node's own certificate.
+    pub is_authority: bool,
 }
 
 /// Why clients or nodes that accept one chain might reject another.
@@ -89,7 +89,8 @@ fn path<'a>(chain: &'a Certificates, known: &[Link<'a>]) -> Vec<Link<'a>> {
         // Two CAs can certify each other.
         let is_next = |link: &Link<'_>| path.iter().all(|seen| seen.der != link.der) && link.has_issued(last);
         let issuer = candidates.filter(|(link, _)| is_next(link)).max_by_key(|(link, is_presented)| {
-            (link.is_self_issued(), *is_presented && !link.is_self_issued(), valid_until(link.der))
+            let end = link.parsed.validity().not_after.timestamp();
+            (link.is_self_issued(), *is_presented && !link.is_self_issued(), end)
         });
         let Some((issuer, _)) = issuer else { break };
         path.push(issuer.clone());
@@ -111,12 +112,12 @@ fn root<'a>(path: &'a [Link<'a>]) -> Option<Root<'a>> {
     })
 }
 
-/// Ignores the certificates of both stores that are no issuers of the node's own. `None` if that one is malformed.
-pub fn first_expiry(chain: &Certificates, trusted: &Certificates) -> Option<ChainExpiry> {
+/// The node's own certificate, and then its issuers. Ignores the other certificates of both stores.
+pub fn expiries(chain: &Certificates, trusted: &Certificates) -> Vec<ChainExpiry> {
     let expiry = |(place, link): (usize, &Link<'_>)| {
-        Some(ChainExpiry { at: valid_until(link.der)?, authority: (place > 0).then(|| link.name()) })
+        Some(ChainExpiry { certificate: CertificateExpiry::of(link.der)?, is_authority: place > 0 })
     };
-    path(chain, &links(trusted)).iter().enumerate().filter_map(expiry).min()
+    path(chain, &links(trusted)).iter().enumerate().filter_map(expiry).collect()
 }
 
 /// Checks that whoever has accepted the chain `old` also accepts `new`, apart from their names. `old` may have expired.
@@ -215,19 +216,14 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_expires_with_the_first_of_its_own_certificates() {
-        for (ends, authority) in [
-            ([2040, 2050, 2060], None),
-            ([2050, 2040, 2060], Some("CN=issuer")),
-            ([2050, 2060, 2040], Some("CN=root")),
-        ] {
-            let root = certify("root", ends[2], None);
-            let issuer = certify("issuer", ends[1], Some(&root));
-            let node = certify("node", ends[0], Some(&issuer));
-            let unrelated = certify("root", 2020, None);
-            let expiry = first_expiry(&store(&[&node, &unrelated, &issuer]), &store(&[&unrelated, &root]));
-            assert_eq!(expiry, Some(ChainExpiry { at: year(2040), authority: authority.map(Into::into) }));
-        }
+    fn a_chain_has_the_expiries_of_its_own_certificates() {
+        let root = certify("root", 2050, None);
+        let issuer = certify("issuer", 2040, Some(&root));
+        let node = certify("node", 2060, Some(&issuer));
+        let unrelated = certify("root", 2020, None);
+        let found = expiries(&store(&[&node, &unrelated, &issuer]), &store(&[&unrelated, &root]));
+        let found = Vec::from_iter(found.iter().map(|it| (it.certificate.at, it.is_authority)));
+        assert_eq!(found, [(year(2060), false), (year(2040), true), (year(2050), true)]);
     }
 
     #[test]

@@ -191,9 +191,11 @@ impl Dialer {
         &self.listener
     }
 
-    /// The first expiry in the chain with which the node identifies itself.
-    pub fn certificate_expiry(&self) -> Option<ChainExpiry> {
-        self.security.load_full()?.tls.as_ref()?.expiry()
+    /// Those of the chain with which the node identifies itself.
+    pub fn certificate_expiries(&self) -> Vec<ChainExpiry> {
+        let security = self.security.load_full();
+        let tls = security.as_ref().and_then(|security| security.tls.as_ref());
+        tls.map(|tls| tls.expiries().to_vec()).unwrap_or_default()
     }
 
     /// Waits for a Kerberos ticket that has come too late for a login. Returns whether another attempt can succeed.

@@ -1,12 +1,13 @@
 //! Problems of this node's disks, listeners and coordinators.
 
 use crate::api::{BrokerContext, ControllerContext};
-use common::problems::{CERTIFICATE_NOTICE, MAX_DISK_SILENCE, Problem, ProblemSubject};
+use common::problems::{MAX_DISK_SILENCE, Problem, ProblemSubject};
 use common::seam::Clock;
 use config::{KeyMistake, Scope};
 use metadata::controller::{OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 use metadata::image::ConfigResource;
 use net::ConnectionUsage;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use storage::dirs::DirHandle;
 use transport::tls::ChainExpiry;
@@ -121,32 +122,34 @@ pub(super) fn mistaken_paths(node: &ControllerContext) -> Vec<Problem> {
     config::mistaken_paths(&node.config).into_iter().map(problem).collect()
 }
 
-/// Includes the listeners between nodes, which `drave status` does not connect to.
+/// Includes the listeners between nodes, which `drave status` does not connect to. Only the remedy names the node, so
+/// that a certificate of several nodes is one problem.
 pub(super) fn certificates(node: &ControllerContext) -> Vec<Problem> {
-    let expiring = |(listener, expiry): (&str, ChainExpiry)| {
-        let left = expiry.at.since(Clock::wall());
-        let (state, consequence) = if left.is_zero() {
-            ("has expired".to_owned(), "new connections to this listener fail")
-        } else if left < CERTIFICATE_NOTICE {
-            let days = left.as_secs().div_ceil(24 * 3600);
-            (format!("expires in {days}d"), "clients and nodes will be unable to connect to this listener")
+    let (id, now) = (node.config.node_id, Clock::wall());
+    let expiring = |(expiry, listeners): (ChainExpiry, BTreeSet<&str>)| {
+        let state = expiry.certificate.overdue(now)?;
+        let consequence = if expiry.certificate.at <= now {
+            "new connections of clients and nodes fail"
         } else {
-            return None;
+            "clients and nodes will be unable to connect"
         };
-        let id = node.config.node_id;
-        let (subject, remedy) = match expiry.authority {
-            None => ("the certificate".to_owned(), "renew it in the keystore; no restart is needed"),
-            Some(name) => (
-                format!("the CA certificate {name}"),
-                "renew the chain in the keystore; for a root CA, first add the new one to all truststores",
-            ),
+        let listeners = Vec::from_iter(listeners).join(", ");
+        let place = format!("the keystore of node {id} ({listeners}), and of any other node that has it");
+        let problem = if expiry.is_authority {
+            let first = "for a root CA, first add the new one to all truststores";
+            Problem::new(
+                format!("the CA {state}"),
+                consequence,
+                format!("renew the chain in {place}; {first}"),
+            )
+        } else {
+            Problem::new(
+                format!("the {state}"),
+                consequence,
+                format!("renew it in {place}; no restart is needed"),
+            )
         };
-        let problem = Problem::new(
-            format!("{subject} of node {id} {state} (listener {listener})"),
-            consequence,
-            remedy,
-        );
-        Some(problem.about(ProblemSubject::Certificate { node: id.0 }).key(listener))
+        Some(problem.about(ProblemSubject::Certificate { node: id.0 }).key(format!("{expiry:?}")))
     };
     node.security().certificate_expiries().into_iter().filter_map(expiring).collect()
 }

@@ -5,7 +5,7 @@ use config::security::ListenerSecurity;
 use config::{BrokerConfig, InvalidSetting, Overrides, SecurityConfig};
 use metadata::image::ConfigResource;
 use metadata::{Metadata, MetadataImage};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -113,13 +113,21 @@ impl NodeSecurity {
         matches!(*self.file_refusal.lock(), Some(FileRefusal::KeyStore(_)))
     }
 
-    /// The first expiry for each listener with TLS that the node has or connects to.
-    pub(crate) fn certificate_expiries(&self) -> BTreeMap<&str, ChainExpiry> {
-        let dialers = [&self.dialers.to_brokers, &self.dialers.to_controllers].into_iter();
-        let dialed = dialers.filter_map(|dialer| Some((dialer.listener(), dialer.certificate_expiry()?)));
-        let own = self.listeners.iter().filter_map(|(name, it)| Some((name.as_str(), it.tls()?.expiry()?)));
-        // An own listener's expiry replaces that of its dialer, which it includes.
-        dialed.chain(own).collect()
+    /// Each certificate in the chains of the listeners that the node has or connects to, with those listeners.
+    pub(crate) fn certificate_expiries(&self) -> BTreeMap<ChainExpiry, BTreeSet<&str>> {
+        let mut certificates = BTreeMap::<_, BTreeSet<_>>::new();
+        for dialer in [&self.dialers.to_brokers, &self.dialers.to_controllers] {
+            for expiry in dialer.certificate_expiries() {
+                certificates.entry(expiry).or_default().insert(dialer.listener());
+            }
+        }
+        for (name, listener) in self.listeners.iter() {
+            let Some(tls) = listener.tls() else { continue };
+            for expiry in tls.expiries() {
+                certificates.entry(expiry.clone()).or_default().insert(name.as_str());
+            }
+        }
+        certificates
     }
 
     /// The reason why this node has recently failed to obtain a Kerberos ticket.
@@ -293,12 +301,10 @@ mod tests {
         let security = NodeSecurity::new(&config, Dialers::new(&config.security).unwrap()).unwrap();
         let expect = |year, is_rejected| {
             security.refresh_files();
-            let ends = [
-                security.of("SSL").tls().unwrap().expiry(),
-                security.dialers.to_brokers.certificate_expiry(),
-            ];
-            let expected = date_time_ymd(year, 1, 1).unix_timestamp() * 1000;
-            assert_eq!(ends.map(|end| end.unwrap().at.unix_ms()), [expected; 2]);
+            // The listener and the connections to other nodes have the same certificate.
+            let own = security.certificate_expiries().into_keys().filter(|it| !it.is_authority);
+            let ends = Vec::from_iter(own.map(|it| it.certificate.at.unix_ms()));
+            assert_eq!(ends, [date_time_ymd(year, 1, 1).unix_timestamp() * 1000]);
             assert_eq!(security.has_rejected_key_store(), is_rejected);
         };
         expect(2020, false);

@@ -5,7 +5,7 @@ use crate::fixtures::share::{Member, REJECT, begin_at_start, produce};
 use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster};
-use crate::support::process::wait_until;
+use crate::support::process::{Running, wait_until};
 use crate::support::wire::{Wire, batch_of};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -55,6 +55,11 @@ fn a_lost_quorum_is_one_problem_that_other_commands_name_too() {
         let said = user.drave(command).err;
         assert!(said.contains("no quorum, because there is no answer from nodes 1,3"), "{said}");
     }
+    let said = cluster.node(2).scratch().join("said");
+    let waiting = Running::start(&mut user.command("drave", &["group", "show", "readers"]), &said);
+    wait_until("a waiting command names the cause", || {
+        waiting.said().contains("still trying, but the controllers")
+    });
 }
 
 #[test]

@@ -96,7 +96,9 @@ fn three_nodes_under_load_apply_renewals_before_and_after_the_expiry() {
     std::thread::scope(|scope| {
         scope.spawn(|| load.run(&addresses));
         let _stop = Stop(&load);
-        user.await_text("status", "expires in 2d");
+        user.await_text("status", "expires in 48h");
+        let shown = user.drave("status");
+        assert_eq!(shown.out.matches("expires in").count(), 1, "all nodes share the certificate: {shown}");
 
         // It must outlast a few checks of the files, also on a slow machine.
         certificates.write_expiring("node", &key, hang_limit() / 15);

@@ -9,7 +9,7 @@ mod voters;
 
 pub(crate) use conclusion::conclusions;
 pub use damage::damaged_partitions;
-pub(crate) use quorum::{QuorumHealth, explain_outage, lost_quorum, no_quorum};
+pub(crate) use quorum::{QuorumHealth, announce_outage, explain_outage, lost_quorum, no_quorum};
 pub(crate) use row::{StatusRow, report, table};
 pub(crate) use voters::unconfirmed_voter;
 
@@ -20,11 +20,9 @@ use client::{
     ClientError, ClusterBroker, ClusterClient, ClusterPartition, ClusterTopic, ConfigOwner, DescribedConfig,
     DescribedLogDir, Destination,
 };
-use common::problems::{
-    self, CERTIFICATE_NOTICE, MAX_DISK_SILENCE, ProblemEvidence, ProblemSubject, Severity,
-};
+use common::problems::{self, MAX_DISK_SILENCE, ProblemEvidence, ProblemSubject, Severity};
 use common::seam::Clock;
-use common::types::{BrokerId, Wall, counted};
+use common::types::{BrokerId, counted};
 use config::TopicSetting;
 use futures_util::future::join_all;
 use nodes::{NodeReport, absent_nodes, check_node};
@@ -100,8 +98,7 @@ pub(crate) async fn verdict_deadline(cluster: &mut ClusterClient) -> Result<Inst
 fn comparisons(reports: &[NodeReport], known: &[StatusRow]) -> Vec<StatusRow> {
     let clocks = Vec::from_iter(reports.iter().filter_map(|it| Some((it.clock_ahead_ms?, it.node))));
     let token_keys = Vec::from_iter(reports.iter().filter_map(|it| Some((it.token_key.clone()?, it.node))));
-    let certificates =
-        reports.iter().filter_map(|it| old_certificate(it.node, it.certificate_end?, Clock::wall()));
+    let certificates = reports.iter().filter_map(old_certificate);
     let unreported = certificates.filter(|row| known.iter().all(|other| other.subject != row.subject));
     different_clocks(&clocks).into_iter().chain(different_token_keys(&token_keys)).chain(unreported).collect()
 }
@@ -403,15 +400,13 @@ fn different_token_keys(fingerprints: &[(String, i32)]) -> Option<StatusRow> {
     })
 }
 
-fn old_certificate(node: i32, end: Wall, now: Wall) -> Option<StatusRow> {
-    let left = end.since(now);
-    (left < CERTIFICATE_NOTICE).then(|| StatusRow {
-        problem: format!(
-            "the certificate of node {node} expires in {}",
-            duration_text(left.as_millis() as u64)
-        ),
+/// A proxy or Apache Kafka does not report its own certificate.
+fn old_certificate(report: &NodeReport) -> Option<StatusRow> {
+    let (node, state) = (report.node, report.certificate_end.as_ref()?.overdue(Clock::wall())?);
+    Some(StatusRow {
+        problem: format!("the {state}"),
         consequence: "TLS connections from clients and other nodes will fail after expiry".into(),
-        remedy: "replace the node's keystore; no restart is needed".into(),
+        remedy: format!("renew it for node {node}, and for any other node that has it; no restart is needed"),
         subject: Some(ProblemSubject::Certificate { node }),
         ..StatusRow::default()
     })

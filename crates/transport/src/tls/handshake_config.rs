@@ -4,10 +4,9 @@ use super::stream::Stream;
 use super::tls_stream::{HandshakeError, TlsStream};
 use common::seam::Clock;
 use common::seam::net::TcpStream;
-use common::types::Wall;
 use config::security::{ClientAuth, NameChanges, PrincipalRules, StoreSettings, TlsSettings, TlsVersion};
 use credentials::certificate::distinguished_name;
-use credentials::chain::{ChainChange, ChainExpiry, check_renewal, first_expiry};
+use credentials::chain::{ChainChange, ChainExpiry, check_renewal, expiries};
 use credentials::key_store::{StoreError, TlsRole, name_of, read_key, read_trusted};
 use credentials::verifier::CertificateVerifier;
 use rustls::client::danger::ServerCertVerifier;
@@ -56,7 +55,7 @@ pub struct ServerTls {
     optional: Option<Arc<ServerConfig>>,
     rules: PrincipalRules,
     keys: ListenerKeys,
-    expiry: Option<ChainExpiry>,
+    expiries: Vec<ChainExpiry>,
 }
 
 /// The parts of a listener's key store that the node uses.
@@ -74,7 +73,7 @@ pub struct ClientTls {
     key: Option<Arc<CertifiedKey>>,
     /// Whether the trust store accepts the certificate of `key`.
     trusts_itself: bool,
-    expiry: Option<ChainExpiry>,
+    expiries: Vec<ChainExpiry>,
 }
 
 /// A changed key store that the node does not apply by itself.
@@ -208,14 +207,9 @@ impl ListenerKeys {
 }
 
 impl ServerTls {
-    /// The first expiry in the chains that the node uses from the key store.
-    pub fn expiry(&self) -> Option<ChainExpiry> {
-        self.expiry.clone()
-    }
-
-    /// The time of [`ServerTls::expiry`].
-    pub fn valid_until(&self) -> Option<Wall> {
-        self.expiry.as_ref().map(|expiry| expiry.at)
+    /// Those of the chains that the node uses from the key store.
+    pub fn expiries(&self) -> &[ChainExpiry] {
+        &self.expiries
     }
 
     pub fn new(settings: &TlsSettings) -> Result<ServerTls, TlsError> {
@@ -264,7 +258,7 @@ impl ServerTls {
             config: config(settings.client_auth)?,
             optional,
             rules: settings.principal_rules.clone(),
-            expiry: keys.chains().into_iter().filter_map(|chain| first_expiry(chain, &authorities)).min(),
+            expiries: keys.chains().into_iter().flat_map(|chain| expiries(chain, &authorities)).collect(),
             keys,
         })
     }
@@ -277,7 +271,7 @@ impl ServerTls {
         Some(ServerTls {
             config: Arc::new(config),
             keys: other.keys.clone(),
-            expiry: other.expiry(),
+            expiries: other.expiries.clone(),
             ..self.clone()
         })
     }
@@ -356,9 +350,9 @@ impl ClientTls {
         ClientTls::with_key(settings, client_key(settings)?)
     }
 
-    /// The first expiry in the node's own chain.
-    pub(crate) fn expiry(&self) -> Option<ChainExpiry> {
-        self.expiry.clone()
+    /// Those of the node's own chain.
+    pub(crate) fn expiries(&self) -> &[ChainExpiry] {
+        &self.expiries
     }
 
     fn renewed_key(&self, settings: &TlsSettings) -> Result<Option<Arc<CertifiedKey>>, RenewalRefusal> {
@@ -389,7 +383,7 @@ impl ClientTls {
         let store = settings.trust_store.as_ref();
         let store = store.ok_or_else(|| TlsError::Invalid("TLS connections require a trust store".into()))?;
         let trusted = read_trusted(store)?;
-        let expiry = key.as_ref().and_then(|key| first_expiry(&key.cert, &trusted));
+        let expiries = key.as_ref().map(|key| expiries(&key.cert, &trusted)).unwrap_or_default();
         let verifier = CertificateVerifier::new(provider.clone(), trusted);
         let mut verifier = verifier.map_err(TlsError::Invalid)?;
         verifier.checks_host_names = false;
@@ -406,7 +400,7 @@ impl ClientTls {
             Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
             None => builder.with_no_client_auth(),
         };
-        Ok(ClientTls { config: Arc::new(config), key, trusts_itself, expiry })
+        Ok(ClientTls { config: Arc::new(config), key, trusts_itself, expiries })
     }
 
     /// For servers that `store` trusts, or else the certificate authorities of the system.
@@ -422,7 +416,7 @@ impl ClientTls {
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier.map_err(TlsError::Invalid)?))
             .with_no_client_auth();
-        Ok(ClientTls { config: Arc::new(config), key: None, trusts_itself: false, expiry: None })
+        Ok(ClientTls { config: Arc::new(config), key: None, trusts_itself: false, expiries: vec![] })
     }
 
     /// Completes the handshake with the node at `host`.

@@ -18,7 +18,7 @@ mod tls_stream;
 mod unverified;
 
 pub use credentials::authority::report_own_certificates;
-pub use credentials::certificate::distinguished_name;
+pub use credentials::certificate::{CertificateExpiry, distinguished_name};
 pub use credentials::chain::ChainExpiry;
 pub use credentials::key_store::{export_key, export_trusted};
 pub use handshake_config::{ClientTls, RenewalRefusal, ServerTls, TlsError};

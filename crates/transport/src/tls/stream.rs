@@ -2,8 +2,7 @@
 
 use super::tls_stream::TlsStream;
 use common::seam::net::{self, TcpStream};
-use common::types::Wall;
-use credentials::certificate::valid_until;
+use credentials::certificate::CertificateExpiry;
 use std::io::{self, IoSlice};
 use std::os::fd::BorrowedFd;
 use std::pin::Pin;
@@ -67,10 +66,10 @@ impl Stream {
     }
 
     /// The end of the peer's certificate. `None` without TLS.
-    pub fn peer_valid_until(&self) -> Option<Wall> {
+    pub fn peer_expiry(&self) -> Option<CertificateExpiry> {
         match self {
             Stream::Plain(_) => None,
-            Stream::Tls(stream) => valid_until(&stream.peer_certificate()?),
+            Stream::Tls(stream) => CertificateExpiry::of(&stream.peer_certificate()?),
         }
     }
 

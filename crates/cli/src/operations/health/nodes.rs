@@ -4,9 +4,10 @@ use super::{QuorumHealth, StatusRow, disk_problem, report_if_any, tier_summary, 
 use crate::terminal::output::node_list;
 use client::{ClientError, ClusterBroker, ClusterClient};
 use common::problems::{self, ProblemEvidence, abridged, named_nodes};
-use common::types::{BrokerId, ErrorCode, Wall};
+use common::types::{BrokerId, ErrorCode};
 use config::HostPort;
 use tokio::time::{Instant, timeout_at};
+use transport::tls::CertificateExpiry;
 use transport::wire::tagged;
 
 /// The result of the requests to one node.
@@ -16,7 +17,7 @@ pub(super) struct NodeReport {
     pub absence: Option<Absence>,
     pub problems: Vec<StatusRow>,
     pub clock_ahead_ms: Option<i64>,
-    pub certificate_end: Option<Wall>,
+    pub certificate_end: Option<CertificateExpiry>,
     pub tiers: Option<String>,
     /// See [`tagged::TOKEN_KEY`].
     pub token_key: Option<String>,

@@ -3,13 +3,14 @@
 use super::{FEWER_COPIES, Inventory, StatusRow, VERDICT_TIME, names, select};
 use crate::operations::target::{connect_in_parallel, first_cluster};
 use crate::terminal::error::CommandError;
-use crate::terminal::output::node_list;
+use crate::terminal::output::{node_list, warn};
 use client::{ClientError, ClusterClient, ClusterTopic, DescribedQuorum, Destination, QuorumMember};
 use common::problems::{self, MAX_VOTER_SILENCE, ProblemEvidence, ProblemSubject, named_nodes};
 use common::types::ErrorCode;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use transport::wire::tagged;
@@ -22,6 +23,8 @@ const REPEAT_DESCRIPTION: Duration = Duration::from_secs(1);
 const HEAD_START: Duration = Duration::from_millis(250);
 /// A command that has failed waits no longer for a bootstrap server.
 const RECONNECT_TIME: Duration = Duration::from_secs(2);
+/// Most commands have ended by then, and need no second connection.
+const OUTAGE_NOTICE_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(crate) enum QuorumHealth {
@@ -161,16 +164,28 @@ pub(crate) fn no_quorum(silent: &[i32]) -> String {
 
 /// Names a lost quorum in the error of a command that may have failed for that reason.
 pub(crate) async fn explain_outage(error: CommandError) -> CommandError {
-    let Some(config) = first_cluster().filter(|_| error.may_be_outage()) else { return error };
-    let Ok(Ok(mut cluster)) = timeout(RECONNECT_TIME, connect_in_parallel(config)).await else {
+    if !error.may_be_outage() {
         return error;
-    };
-    match silent_majority(&cluster.optional(), Instant::now() + VERDICT_TIME).await {
-        Some(silent) if !silent.is_empty() => {
-            error.with_advice(format!("{}: see `drave status`", no_quorum(&silent)))
-        }
-        _ => error,
     }
+    match outage_advice().await {
+        Some(advice) => error.with_advice(advice),
+        None => error,
+    }
+}
+
+/// Names a lost quorum while a command is still repeating its requests, which can take half a minute. Never ends.
+pub(crate) async fn announce_outage() -> Infallible {
+    sleep(OUTAGE_NOTICE_TIME).await;
+    if let Some(advice) = outage_advice().await {
+        warn(&format!("still trying, but {advice}"));
+    }
+    std::future::pending().await
+}
+
+async fn outage_advice() -> Option<String> {
+    let cluster = &mut timeout(RECONNECT_TIME, connect_in_parallel(first_cluster()?)).await.ok()?.ok()?;
+    let silent = silent_majority(&cluster.optional(), Instant::now() + VERDICT_TIME).await?;
+    (!silent.is_empty()).then(|| format!("{}: see `drave status`", no_quorum(&silent)))
 }
 
 /// Repeats the request until an active controller answers.

@@ -241,15 +241,6 @@ fn nodes_with_different_token_keys_are_listed_by_their_key() {
 }
 
 #[test]
-fn a_certificate_is_a_problem_a_month_before_its_end() {
-    let now = Wall::from_unix_ms(1_700_000_000_000);
-    let day = Duration::from_secs(24 * 3600);
-    assert_eq!(old_certificate(1, now.plus(31 * day), now), None);
-    let problem = old_certificate(1, now.plus(12 * day), now).map(|problem| problem.problem);
-    assert_eq!(problem.as_deref(), Some("the certificate of node 1 expires in 12d"));
-}
-
-#[test]
 fn a_disk_is_a_problem_before_it_is_full() {
     for (free, min_free, consequence) in [
         (50, Some(5), None),

@@ -74,7 +74,10 @@ fn each_role_gets_the_key_whose_certificate_permits_it() {
 fn the_expiry_and_the_name_of_the_client_certificate_count_too() {
     let [old, new] = ["two-roles.p12", "other-client.p12"]
         .map(|file| ServerTls::new(&settings(stored(file), None)).unwrap());
-    assert!(new.valid_until().unwrap() < old.valid_until().unwrap());
+    assert!(
+        new.expiries().iter().min().unwrap().certificate.at
+            < old.expiries().iter().min().unwrap().certificate.at
+    );
     let compare = |distinguished_name| {
         old.compare(&new, NameChanges { distinguished_name, fewer_alternative_names: false })
     };
