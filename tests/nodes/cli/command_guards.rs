@@ -9,7 +9,13 @@ use crate::support::wire::Wire;
 const STEPS: &[(&str, i32, &str)] = &[
     ("topic create orders fresh", 1, "created: topic fresh"),
     ("topic delete nothing fresh --now --yes", 3, "deleted: topic fresh"),
-    ("topic set orders retention.ms=2w --partitions 1", 1, "changed: the settings"),
+    ("topic set orders retention.ms=2w --partitions 2000000000", 1, "changed: the settings"),
+    ("topic set orders retention.ms=2w --partitions 1", 0, "already has 1 partition"),
+    ("topic set orders --partitions 0", 1, "partitions cannot be removed"),
+    ("topic create orders new --if-missing -p 1 -r 1 -c retention.ms=2w", 0, ""),
+    ("topic create orders --if-missing -p 3", 0, "keeps its partition count of 1; to change that, run"),
+    ("topic create orders --if-missing -r 3", 0, "`drave topic set orders --replicas 3`"),
+    ("topic create orders --if-missing -c retention.ms=1d", 0, "keeps retention.ms=1209600000;"),
     ("topic set orders retention.bytes=10G --reset retention.ms", 0, ""),
     ("topic set orders --reset retenton.ms", 2, "did you mean retention.ms?"),
     ("config set node default --reset log.retenton.ms", 2, "did you mean log.retention.ms?"),
@@ -154,12 +160,13 @@ fn plans_name_the_dependents_of_a_queue_and_a_redrive_the_forgotten_dead_letters
 }
 
 #[test]
-fn the_plan_for_an_emptied_topic_names_no_unread_records() {
+fn a_plan_names_the_unread_records_of_a_new_group_until_the_topic_is_emptied() {
     let (_broker, user) = start();
     user.drave("topic create jobs").ok();
     produce(&user, "job\n");
     user.drave("group seek readers --topic jobs --to start --create consumer --yes").ok();
-    user.await_text("topic delete jobs", "groups with unread records in jobs: readers");
+    let plan = user.drave("topic delete jobs").failed();
+    assert!(plan.contains("groups with unread records in jobs: readers"), "{plan}");
     user.drave("topic empty jobs --yes").ok();
     let plan = user.drave("topic delete jobs").failed();
     assert!(plan.contains("0 records") && !plan.contains("unread"), "{plan}");

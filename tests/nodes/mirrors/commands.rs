@@ -62,6 +62,17 @@ fn the_second_failback_of_a_round_trip_does_not_list_the_pause_of_a_schedule() {
 }
 
 #[test]
+fn a_confirmed_promotion_does_not_repeat_the_table_of_its_plan() {
+    let ((_source, old), (_destination, new)) = (node(), node());
+    old.drave("topic create orders -p 1").ok();
+    old.write("orders", 0..3);
+    new.follow(&old);
+    new.await_copy(&old, "orders");
+    let said = new.terminal("drave mirror promote m").finish("y\n").ok();
+    assert!(said.matches("KNOWN MISSING").count() == 1 && said.contains("made writable: 1"), "{said}");
+}
+
+#[test]
 fn a_new_selection_is_planned_and_confirmed_only_on_a_terminal() {
     let ((_source, old), (_destination, new)) = (node(), node());
     old.drave("topic create orders cards logs").ok();

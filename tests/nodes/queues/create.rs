@@ -129,6 +129,15 @@ fn a_repetition_changes_only_what_its_options_specify() {
 }
 
 #[test]
+fn a_person_sees_only_the_settings_that_change_an_existing_queue() {
+    let (_cluster, user) = start(&[]);
+    let shown = |options: &str| user.drave(&format!("{CREATE} -o table{options}")).ok();
+    assert_eq!([shown(""), shown("")], ["", ""]);
+    let changed = shown(" --ttl 1h");
+    assert!(changed.lines().count() == 2 && changed.contains("drave.share.ttl.ms"), "{changed}");
+}
+
+#[test]
 fn only_a_new_group_gets_a_long_lock_and_reads_committed() {
     let (_cluster, user) = start(&[]);
     let new = [

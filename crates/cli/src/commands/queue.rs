@@ -16,14 +16,16 @@ use crate::terminal::screen::Screen;
 use crate::terminal::setting::{EXPECTED_SIZE, parse_size};
 use clap::{Args, Subcommand};
 use clap_complete::engine::ArgValueCompleter;
-use client::{ClusterClient, FOREVER, QueuePlan, QueueSpec};
+use client::{ClusterClient, FOREVER, PlannedResource, QueuePlan, QueueSpec};
 use common::retries::RetryBackoff;
 use common::types::ErrorCode;
 use retries::QueueRetries;
+use std::io;
 use std::time::Duration;
 
 /// A plan is outdated if somebody else creates one of its topics, or if a broker does not know a new topic yet.
 const MAX_PLANS: usize = 10;
+const KEPT: &str = "kept";
 const RESUME: &str = "the queue may be incomplete: run the command again";
 
 #[derive(Clone, Debug, Args)]
@@ -165,7 +167,7 @@ async fn create(
         let applied = apply(&plan, cluster, screen).await;
         if applied.map_err(|error| error.with_advice(RESUME.into()))? {
             create_group(cluster, screen, &options).await?;
-            screen.show(table(&plan))?;
+            show_result(&plan, screen)?;
             return Ok(screen.tell(retries.summary())?);
         }
         backoff.wait().await;
@@ -210,17 +212,34 @@ async fn apply(
     Ok(true)
 }
 
-fn table(plan: &QueuePlan) -> Table {
+/// A person sees what has become of existing topics and groups. Programs get all settings.
+fn show_result(plan: &QueuePlan, screen: &mut Screen) -> io::Result<()> {
+    if !screen.prints_tables() {
+        return screen.show(table(plan, |_, _| true));
+    }
+    let changes = table(plan, |resource, action| resource.has_own_settings() && action != KEPT);
+    if changes.is_empty() { Ok(()) } else { screen.show(changes) }
+}
+
+fn table(plan: &QueuePlan, is_shown: impl Fn(&PlannedResource, &str) -> bool) -> Table {
     let mut table = Table::with_remark(&["resource", "setting", "value", "action", "previous"]);
     for resource in plan.steps().into_iter().rev() {
         for (key, value) in resource.settings() {
             let (action, previous) = match resource.own(key) {
                 own if value.is_none() => ("removed", own),
                 None => ("set", None),
-                own if own == value => ("kept", None),
+                own if own == value => (KEPT, None),
                 own => ("changed", own),
             };
-            table.push([resource.subject().into(), key.into(), value.into(), action.into(), previous.into()]);
+            if is_shown(resource, action) {
+                table.push([
+                    resource.subject().into(),
+                    key.into(),
+                    value.into(),
+                    action.into(),
+                    previous.into(),
+                ]);
+            }
         }
     }
     table
@@ -238,7 +257,7 @@ fn review(
         .chain(&retries.warning())
         .try_for_each(|warning| screen.warn(format!("warning: {warning}")))?;
     if screen.wants_plan() {
-        screen.show(table(plan))?;
+        screen.show(table(plan, |_, _| true))?;
         screen.tell(retries.summary())?;
     }
     let conversion = plan.converts_topic.then(|| format!("the conversion of the existing topic {topic}"));

@@ -1,6 +1,7 @@
 //! `drave topic`
 
 mod copy;
+mod existing;
 mod restore;
 mod waiting;
 
@@ -27,6 +28,7 @@ use clap_complete::engine::ArgValueCompleter;
 use client::{ClientError, ClusterClient, ClusterTopic, ConfigOwner, Destination, ItemOutcomes};
 use common::types::{Uuid, counted};
 use copy::CopyArgs;
+use existing::WantedTopic;
 use kafka_protocol::messages::CreateTopicsRequest;
 use kafka_protocol::messages::create_topics_request::CreatableTopic;
 use restore::restore;
@@ -83,7 +85,7 @@ enum TopicAction {
         /// A topic-level setting; may be repeated
         #[arg(short, long = "config", value_name = "key=value", value_parser = setting)]
         configs: Vec<(String, String)>,
-        /// Succeeds even if a topic already exists
+        /// Succeeds even if a topic already exists. It stays unchanged, with a warning if it differs from the options
         #[arg(long)]
         if_missing: bool,
     },
@@ -182,6 +184,10 @@ impl TopicArgs {
             TopicAction::SetAside(args) => args.perform(cluster, screen).await?,
             TopicAction::Create { topics, partitions, replicas, configs, if_missing } => {
                 warn_of_mistakes(cluster, screen, &configs).await?;
+                if if_missing {
+                    let wanted = WantedTopic { partitions, replicas, configs: &configs };
+                    wanted.warn_of_differences(cluster, screen, &topics).await?;
+                }
                 let topics = topics.iter().map(|topic| creatable(topic, partitions, replicas, &configs));
                 let topics = topics.collect();
                 if screen.wants_plan() {
@@ -201,12 +207,10 @@ impl TopicArgs {
                 };
                 changes.warn_of_mistakes(cluster, screen).await?;
                 changes.review(cluster, screen, yes).await?;
-                if partitions.is_some() {
-                    confirm_moved_keys(cluster, screen, &topic, yes).await?;
+                if let Some(count) = partitions {
+                    review_partitions(cluster, screen, &topic, count, yes).await?;
                 }
-                if screen.wants_plan() {
-                    return plan_partitions(cluster, screen, topic, partitions).await;
-                }
+                screen.announce("Change this topic?")?;
                 set(cluster, changes, partitions).await?;
             }
             TopicAction::Copy(args) => {
@@ -295,6 +299,9 @@ async fn set(
     }
     if let Some(count) = partitions {
         let extend = async |cluster: &mut ClusterClient, topic: &str| -> Result<(), ClientError> {
+            if partition_count(cluster, topic).await? == count {
+                return Ok(());
+            }
             add_partitions(cluster, vec![extended(topic, count, None)]).await.into_values().collect()
         };
         let added = extend(cluster, name).await;
@@ -375,26 +382,32 @@ async fn may_have_pending(cluster: &mut ClusterClient, topic: &str) -> Result<bo
     Ok(cluster.in_lanes(partitions, check).await?.contains(&true))
 }
 
-/// Shows the effect of a new number of partitions, and ends the plan.
-async fn plan_partitions(
+/// Shows the effect of a new number of partitions.
+async fn review_partitions(
     cluster: &mut ClusterClient,
     screen: &mut Screen,
-    topic: String,
-    count: Option<i32>,
+    topic: &str,
+    count: i32,
+    yes: bool,
 ) -> Result<(), CommandError> {
-    if let Some(count) = count {
-        let found = cluster.topics(std::slice::from_ref(&topic)).await?;
-        let present: usize = found.iter().map(|topic| topic.partitions.len()).sum();
-        if count <= present as i32 {
-            return Err(CommandError::Refused(format!(
-                "topic {topic} already has {}",
-                counted(present, "partition")
-            )));
-        }
+    let present = partition_count(cluster, topic).await?;
+    let has = format!("topic {topic} already has {}", counted(present, "partition"));
+    if count < present {
+        return Err(CommandError::Refused(format!("{has}, and partitions cannot be removed")));
+    }
+    if count == present {
+        return Ok(screen.tell(has)?);
+    }
+    confirm_moved_keys(cluster, screen, topic, yes).await?;
+    if screen.wants_plan() {
         screen.tell(format!("Topic {topic} will grow from {present} to {count} partitions."))?;
         screen.tell("New records with an existing key may be assigned to a different partition.".into())?;
     }
-    screen.announce("Change this topic?")
+    Ok(())
+}
+
+async fn partition_count(cluster: &mut ClusterClient, topic: &str) -> Result<i32, ClientError> {
+    Ok(cluster.topics(&[topic.to_owned()]).await?.iter().map(|topic| topic.partitions.len() as i32).sum())
 }
 
 /// Names the topics that a command is about to empty or delete. `given` can also name deleted ones.

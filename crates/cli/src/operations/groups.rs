@@ -3,6 +3,7 @@
 mod by_setting;
 pub mod given_up;
 mod overshoot;
+pub mod positions;
 
 pub(crate) use by_setting::{ordered_among, ordered_readers};
 pub(crate) use overshoot::beyond_end;

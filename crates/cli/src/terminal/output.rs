@@ -193,6 +193,10 @@ impl Table {
         self.rows.iter_mut().for_each(|row| row[first..].fill(Value::Null));
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
     pub(crate) fn add_heading(&mut self, line: String) {
         self.heading.push(line);
     }

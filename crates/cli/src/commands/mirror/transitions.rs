@@ -82,7 +82,7 @@ impl MirrorCommand<'_> {
         } else if !args.yes || matches!(self.screen, Screen::Page(_)) {
             let plan = self.send(request(false)).await?;
             if plan.errors.is_empty() {
-                self.show_ends(&plan, is_failover)?;
+                self.show_ends(&plan, &shown, is_failover)?;
             }
             self.show_findings(&plan, &shown)?;
             check_errors(&plan)?;
@@ -103,7 +103,7 @@ impl MirrorCommand<'_> {
             self.show_findings(&result, &shown)?;
             return check_errors(&result);
         }
-        self.show_ends(&result, is_failover)?;
+        self.show_ends(&result, &shown, is_failover)?;
         self.show_findings(&result, &shown)?;
         self.screen.tell(format!("topics made writable: {}", result.topics.len()))?;
         if is_failover && !result.topics.is_empty() {
@@ -117,8 +117,16 @@ impl MirrorCommand<'_> {
         check_errors(&result)
     }
 
-    fn show_ends(&mut self, report: &MirrorReport, is_failover: bool) -> Result<(), CommandError> {
-        self.screen.show(tables::ends(report))?;
+    /// Omits the table if the plan on the screen has the same ends.
+    fn show_ends(
+        &mut self,
+        report: &MirrorReport,
+        shown: &MirrorReport,
+        is_failover: bool,
+    ) -> Result<(), CommandError> {
+        if shown.topics.is_empty() || ends(report) != ends(shown) {
+            self.screen.show(tables::ends(report))?;
+        }
         let ages = report.topics.iter().flat_map(|topic| topic.positions.values()).filter_map(|it| it.lag_ms);
         if is_failover {
             // A copy counts as complete until its source has been silent for some seconds.
@@ -141,6 +149,14 @@ impl MirrorCommand<'_> {
         let notes = report.notes.iter().filter(|note| !shown.notes.contains(note)).cloned();
         self.tell_all(&Vec::from_iter(differences::ages(report).into_iter().chain(notes)))
     }
+}
+
+/// The end of each partition, here and at the source.
+fn ends(report: &MirrorReport) -> Vec<impl PartialEq> {
+    let partitions = report.topics.iter().flat_map(tables::each);
+    let ends = partitions
+        .map(|(topic, index, position)| (&topic.name, index, position.map(|it| (it.end, it.source_end))));
+    ends.collect()
 }
 
 /// The first sentence of the question before a promotion or failover.

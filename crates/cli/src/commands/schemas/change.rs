@@ -17,7 +17,7 @@ pub(crate) struct NewSchemaArgs {
     subject: String,
     /// The schema file, or - for standard input. The output of drave schema show --output json is accepted too
     file: PathBuf,
-    /// avro, protobuf or json. Defaults to the file's extension: .avsc, .proto or .json
+    /// avro, protobuf or json. Defaults to the file's extension: .avsc, .proto or .json. A .json file may also contain Avro
     #[arg(long, value_name = "format", value_parser = |name: &str| name.to_uppercase().parse::<SchemaType>())]
     format: Option<SchemaType>,
     /// A schema that this one uses, by its type name, import path or $ref; may be repeated
@@ -82,9 +82,9 @@ impl NewSchemaArgs {
                 "the registry assigns the version: name only the subject".into(),
             ));
         }
-        let kind = self.format.or(format_of_file(&self.file));
         let unknown_format = || CommandError::Usage("add --format avro, protobuf or json".into());
         let text = read_text(&self.file, MAX_BODY_BYTES, screen)?;
+        let kind = self.format.or_else(|| format_of_file(&self.file, &text));
         let mut source = match unwrapped(&text)? {
             Some(source) => {
                 let format = source.kind.name();

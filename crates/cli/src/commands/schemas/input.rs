@@ -11,6 +11,7 @@ use std::path::Path;
 /// An object with one of these members, or with one that begins with `$`, is a schema and no registry's response.
 const SCHEMA_KEYWORDS: [&str; 11] =
     ["type", "properties", "required", "items", "enum", "const", "allOf", "anyOf", "oneOf", "not", "if"];
+const AVRO_TYPES: [&str; 9] = ["record", "enum", "fixed", "map", "int", "long", "float", "double", "bytes"];
 
 /// `-` stands for standard input, which is all that the console offers.
 pub fn read_text(path: &Path, max_bytes: usize, screen: &Screen) -> Result<String, CommandError> {
@@ -41,13 +42,21 @@ fn decoded(bytes: &[u8]) -> Result<String, &'static str> {
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
-pub(crate) fn format_of_file(path: &Path) -> Option<SchemaType> {
+pub(crate) fn format_of_file(path: &Path, text: &str) -> Option<SchemaType> {
     match &*path.extension()?.to_str()?.to_ascii_lowercase() {
         "avsc" => Some(SchemaType::Avro),
         "proto" => Some(SchemaType::Protobuf),
+        "json" if is_avro(text) => Some(SchemaType::Avro),
         "json" => Some(SchemaType::Json),
         _ => None,
     }
+}
+
+/// Avro schemas are JSON too. No JSON Schema is a list or a string, or has one of these types.
+fn is_avro(text: &str) -> bool {
+    let Ok(schema) = serde_json::from_str::<Value>(text) else { return false };
+    let kind = schema["type"].as_str().unwrap_or_default();
+    schema.is_array() || schema.is_string() || AVRO_TYPES.contains(&kind)
 }
 
 /// The schema inside a saved response, or inside the output of `drave schema show --output json`. The envelope itself
@@ -122,8 +131,22 @@ mod tests {
     }
 
     #[test]
+    fn a_json_file_is_a_json_schema_unless_only_avro_allows_its_content() {
+        for (text, expected) in [
+            (r#"{"type":"record","name":"Order","fields":[]}"#, SchemaType::Avro),
+            (r#"["null","Order"]"#, SchemaType::Avro),
+            (r#"{"type":"object","properties":{"type":{"const":"record"}}}"#, SchemaType::Json),
+            (r#"{"type":"string"}"#, SchemaType::Json),
+            ("true", SchemaType::Json),
+        ] {
+            assert_eq!(format_of_file(Path::new("order.json"), text), Some(expected), "{text}");
+        }
+    }
+
+    #[test]
     fn an_extension_may_be_in_upper_case() {
-        let formats = ["ORDER.AVSC", "order.Proto", "order.txt"].map(|name| format_of_file(Path::new(name)));
+        let formats =
+            ["ORDER.AVSC", "order.Proto", "order.txt"].map(|name| format_of_file(Path::new(name), ""));
         assert_eq!(formats, [Some(SchemaType::Avro), Some(SchemaType::Protobuf), None]);
     }
 }

@@ -1,6 +1,7 @@
-//! The groups and schedules that need a topic or its records. Apache Kafka reports only dead-letter topics.
+//! The groups and schedules that need a topic or its records. Apache Kafka has no schedules.
 
 use crate::operations::groups::given_up::awaiting_redrive;
+use crate::operations::groups::positions::{end_offsets, positions};
 use client::{ClientError, ClusterClient, ConfigOwner};
 use common::types::counted;
 use config::SCHEDULE_TARGET;
@@ -37,9 +38,10 @@ impl TopicDependents {
     pub async fn find(cluster: &mut ClusterClient, topics: &[String]) -> TopicDependents {
         let mut found = TopicDependents::default();
         for node in Vec::from_iter(cluster.brokers.keys().copied()) {
-            let reported = timeout(RESPONSE_TIME, found.add_node(cluster, node, topics)).await;
+            let reported = timeout(RESPONSE_TIME, found.add_schedules(cluster, node)).await;
             found.is_incomplete |= reported.map_or(true, |it| it.is_err_and(|error| error.is_outage()));
         }
+        found.add_readers(&mut cluster.optional()).await;
         found.writers = cluster.dead_letter_writers().await;
         let writers =
             Vec::from_iter(topics.iter().filter_map(|topic| found.writers.get(topic)).flatten().cloned());
@@ -56,18 +58,28 @@ impl TopicDependents {
         found
     }
 
-    async fn add_node(
-        &mut self,
-        cluster: &mut ClusterClient,
-        node: i32,
-        topics: &[String],
-    ) -> Result<(), ClientError> {
-        let report = cluster.activity_report(node, &json!({ "part": "groups", "topics": topics })).await?;
-        for (group, activity) in fields(&report["groups"]) {
-            for (topic, _) in fields(&activity["topics"]).filter(|(_, read)| read["lag"].as_i64() > Some(0)) {
+    /// Reads the offsets. The brokers' samples of the lag would lack a new group.
+    async fn add_readers(&mut self, cluster: &mut ClusterClient) {
+        let groups = match timeout(RESPONSE_TIME, cluster.groups()).await {
+            Ok(Ok(groups)) => groups,
+            Ok(Err(error)) if !error.is_outage() => return,
+            _ => {
+                self.is_incomplete = true;
+                return;
+            }
+        };
+        let (positions, is_complete) = positions(cluster, &groups, RESPONSE_TIME).await;
+        let ends = end_offsets(cluster, positions.values(), RESPONSE_TIME).await;
+        self.is_incomplete |= !is_complete || ends.is_none();
+        let ends = ends.unwrap_or_default();
+        for (group, position) in &positions {
+            for ((topic, _), _) in position.lags(&ends).filter(|(_, lag)| *lag > Some(0)) {
                 self.readers.entry(topic.clone()).or_default().insert(group.clone());
             }
         }
+    }
+
+    async fn add_schedules(&mut self, cluster: &mut ClusterClient, node: i32) -> Result<(), ClientError> {
         let report = cluster.activity_report(node, &json!({ "part": "topics" })).await?;
         for (topic, activity) in fields(&report["topics"]) {
             if let Some(pending) = activity["schedule"]["pending"].as_u64() {
