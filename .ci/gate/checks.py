@@ -76,10 +76,11 @@ INTERLEAVINGS = [
 # Each of these occupies the whole machine.
 HEAVY = [
     Check("packaging", "cargo-package", (), "cargo package --workspace --no-verify --allow-dirty"),
+    Check("packaging", "helm", ("helm",), "python3 tests/helm/pre_stop.py; python3 tests/helm/rendering.py"),
     Check(
-        "packaging",
-        "helm",
-        ("Docker", "Kubernetes", "S3 servers", "openssl", "previous release"),
+        NIGHTLY,
+        "kubernetes",
+        ("root", "Kubernetes", "S3 servers", "openssl", "previous release"),
         f"python3 tests/helm/run.py {BINARY}",
     ),
     *(

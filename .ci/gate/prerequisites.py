@@ -173,6 +173,19 @@ def docker() -> None:
     debian("bash-static busybox-static", "bash-static", "busybox")
 
 
+def helm() -> None:
+    # It must precede an installed Helm 3.
+    os.environ["PATH"] = conda("helm", HELM) + ":" + os.environ["PATH"]
+
+
+def kubernetes() -> None:
+    debian("containerd runc containernetworking-plugins", "containerd", "ctr", "runc", "/usr/lib/cni/bridge")
+    debian("conntrack iproute2 iptables", "/usr/sbin/conntrack", "ip", "/usr/sbin/iptables")
+    debian("bash-static busybox-static", "bash-static", "busybox")
+    programs = " ".join(f"kubernetes-{part}={KUBERNETES}" for part in ("server", "node", "client"))
+    conda_directory("DRAVE_KUBERNETES", f"kubernetes-{KUBERNETES}", f"{programs} {HELM} etcd coredns")
+
+
 def s3_servers() -> None:
     debian("curl")
     conda_directory("DRAVE_S3_SERVERS", "s3", "'seaweedfs>=4.18' minio-server garage")
@@ -204,7 +217,8 @@ DEBIAN_PROGRAMS = [
     "strace",
 ]
 SARAMA = "/usr/share/gocode/src/github.com/Shopify/sarama"
-KUBERNETES = "kubernetes-helm=4 kubernetes-server=1.34 kubernetes-client=1.34 etcd"
+HELM = "kubernetes-helm=4"
+KUBERNETES = "1.34"
 PROVIDERS: dict[str, Callable[[], object]] = {
     **{f"Kafka {use}": kafka for use in ("tools", "broker", "cluster", "applications")},
     **{program: partial(debian, program) for program in DEBIAN_PROGRAMS},
@@ -214,7 +228,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "Go client": partial(debian, "golang-go golang-github-shopify-sarama-dev", "go", SARAMA),
     "Karapace": partial(installed, "DRAVE_KARAPACE"),
     "Kerberos": kerberos,
-    "Kubernetes": partial(conda_directory, "DRAVE_KUBERNETES", "kubernetes", KUBERNETES),
+    "Kubernetes": kubernetes,
     "OpenTofu": opentofu,
     "Protobuf files": protobuf_files,
     "Python clients": python_clients,
@@ -230,6 +244,7 @@ PROVIDERS: dict[str, Callable[[], object]] = {
     "cases": partial(shared, "cases"),
     "earlier Java clients": earlier_java_clients,
     "earlier releases": earlier_releases,
+    "helm": helm,
     "keytool": partial(debian, "default-jdk-headless", "keytool"),
     "kombu suite": partial(sqs_suite, "DRAVE_KOMBU_SUITE"),
     "mkfs.ext4": partial(debian, "e2fsprogs", "mkfs.ext4"),

@@ -25,7 +25,7 @@ jobs:
   run:
     runs-on: ${{ inputs.runner }}
     timeout-minutes: 150
-    # The script installs Debian packages, and the tests of full disks mount file systems. The last two options are for Docker in Docker.
+    # The script installs Debian packages, and the tests of full disks mount file systems. The last two options are for Docker and Kubernetes.
     container:
       image: rust:1.100-bookworm
       options: --privileged --init --cgroupns=host --volume /var/lib/docker
@@ -81,7 +81,7 @@ jobs:
           timeout 60 sh -c 'until docker info; do sleep 1; done' || { cat /var/log/dockerd.log; exit 1; }
 
       - name: Build the previous release
-        if: inputs.part == 'upgrade' || inputs.part == 'packaging'
+        if: inputs.part == 'upgrade' || inputs.part == 'nightly'
         run: |
           binary=$(.ci/previous-release)
           echo "DRAVE_RELEASED=$binary" >>"$GITHUB_ENV"

@@ -1,4 +1,4 @@
-# Values that the API server validates, but that need a complete Kubernetes to take effect.
+# Values that the API server validates, but that need more than one node, or a cloud, to take effect.
 image: {pullSecrets: [registry]}
 persistence: {size: 1Ti, storageClass: fast}
 resources: {limits: {memory: 4Gi}}

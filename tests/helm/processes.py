@@ -1,12 +1,10 @@
 """Commands, servers and waiting."""
 
 import os
-import random
-import socket
 import subprocess
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -32,13 +30,14 @@ def run(*command: str | Path, stdin: str = "") -> str:
     return result.stdout.strip()
 
 
-def refused(message: str, action: Callable[..., object], *arguments: object) -> None:
+def refused(message: str, action: Callable[..., object], *arguments: object) -> str:
+    """Returns the standard error."""
     try:
         action(*arguments)
     except CommandFailed as error:
         assert message in error.args[1], f"expected {message!r}: {error}"
-    else:
-        raise AssertionError(f"{arguments} succeeded instead of: {message}")
+        return error.args[1]
+    raise AssertionError(f"{arguments} succeeded instead of: {message}")
 
 
 def until(description: str, condition: Callable[[], object]) -> None:
@@ -50,25 +49,16 @@ def until(description: str, condition: Callable[[], object]) -> None:
                 return
         except (CommandFailed, OSError) as error:
             last_error = error
-        time.sleep(0.25)
+        time.sleep(0.5)
     raise AssertionError(f"timed out: {description}") from last_error
 
 
-def serve(cleanup: ExitStack, log: Path, *command: str | Path) -> None:
+def serve(cleanup: ExitStack, log: Path, *command: str | Path) -> subprocess.Popen[bytes]:
     with log.open("w") as output:
         process = subprocess.Popen(command, stdout=output, stderr=output, start_new_session=True)
     cleanup.callback(process.wait)
     cleanup.callback(process.kill)
-
-
-def free_ports(count: int) -> range:
-    """Consecutive ports below those of outgoing connections, and above the chart's default node ports."""
-    while True:
-        first = random.randrange(32000, 32700)
-        with suppress(OSError), ExitStack() as listeners:
-            for port in range(first, first + count):
-                listeners.enter_context(socket.create_server(("127.0.0.1", port)))
-            return range(first, first + count)
+    return process
 
 
 def certificate(stem: Path, names: str, ca: Path | None = None) -> tuple[Path, Path]:

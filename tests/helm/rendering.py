@@ -1,12 +1,10 @@
-"""The chart without pods."""
+"""The chart without a cluster. It needs only helm."""
 
-import json
 import re
-import shutil
 import tomllib
 
 from processes import ROOT, refused, run
-from release import CHART, Release
+from release import CHART
 
 SECURE = "tls.existingSecret=tls,auth.enabled=true"
 USER = f"{SECURE},auth.users[0].name=shop"
@@ -45,30 +43,29 @@ def render(*options: str) -> str:
     return run("helm", "template", "drave", CHART, "--set=image.repository=drave", *options)
 
 
-def lint(_: Release) -> None:
+def lint() -> None:
     run("helm", "lint", "--strict", CHART, "--set=image.repository=drave")
     version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     assert f"\nversion: {version}\nappVersion: {version}\n" in (CHART / "Chart.yaml").read_text()
 
 
-def refuse_bad_values(_: Release) -> None:
+def refuse_bad_values() -> None:
     for values, message in BAD_VALUES.items():
         refused(message, render, f"--set={values}")
 
 
-def render_optional_objects(_: Release) -> None:
-    monitoring = ROOT / "docs/monitoring"
-    text = render("--set=monitoring.podMonitor=true", f"--set-file=monitoring.alerts={monitoring}/alerts.yml")
+def render_objects_for_prometheus() -> None:
+    alerts = ROOT / "docs/monitoring/alerts.yml"
+    text = render("--set=monitoring.podMonitor=true", f"--set-file=monitoring.alerts={alerts}")
     assert "kind: PodMonitor" in text and "alert: NodeDown" in text
     assert 'targetLabel: drave_cluster, replacement: "default/drave"' in text
-    text = render(
-        f"--values={ROOT}/tests/helm/options.yaml", f"--set-file=monitoring.dashboard={monitoring}/dashboard.json"
-    )
-    accepted = run("kubectl", "create", "--dry-run=server", "--filename=-", "--output=yaml", stdin=text)
-    assert "hostname: kafka-2.example.com" in accepted and "grafana_dashboard" in accepted
 
 
-def open_the_ports_of_the_listeners(_: Release) -> None:
+def render_without_a_minimum_of_in_sync_replicas() -> None:
+    assert "min.insync.replicas" not in render('--set-json=config={"min.insync.replicas": null}')
+
+
+def open_the_ports_of_the_listeners() -> None:
     def ports(template: str, pattern: str) -> list[str]:
         text = render("--set=sqs.enabled=true,schemaRegistry.enabled=true", f"--show-only=templates/{template}.yaml")
         return re.findall(pattern, text)
@@ -78,7 +75,7 @@ def open_the_ports_of_the_listeners(_: Release) -> None:
     assert ports("policies", r"port: (\d+)}]\s+from:") == ["9091", "9093", "9095"]
 
 
-def pause_in_the_hook_before_kubernetes_1_34(_: Release) -> None:
+def pause_in_the_hook_before_kubernetes_1_34() -> None:
     for version, pause in (("1.33.9", 45), ("1.34.0", 0)):
         text = render(f"--kube-version={version}")
         assert "minReadySeconds: 45" in text and f'pre-stop.sh, "3600", "{pause}"]' in text
@@ -87,24 +84,10 @@ def pause_in_the_hook_before_kubernetes_1_34(_: Release) -> None:
     assert "minReadySeconds: 0" in render("--set=minReadySeconds=0")
 
 
-def render_as_a_dependency(release: Release) -> None:
-    parent = release.api.folder / "shop"
-    shutil.copytree(CHART, parent / "charts/drave")
-    dependency = {"name": "drave", "version": "*", "condition": "drave.enabled"}
-    chart = {"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [dependency]}
-    (parent / "Chart.yaml").write_text(json.dumps(chart))
-    command = ["helm", "template", "shop", str(parent), "--set=global.team=shop"]
-    assert not run(*command, "--set=drave.enabled=false")
-    text = run(*command, "--set=drave.enabled=true,drave.image.repository=drave,drave.fullnameOverride=kafka")
-    accepted = run("kubectl", "create", "--dry-run=server", "--filename=-", stdin=text)
-    assert "statefulset.apps/kafka created" in accepted and "pre-stop.sh: |" in text
-
-
-STEPS = [
-    lint,
-    refuse_bad_values,
-    render_optional_objects,
-    open_the_ports_of_the_listeners,
-    pause_in_the_hook_before_kubernetes_1_34,
-    render_as_a_dependency,
-]
+if __name__ == "__main__":
+    lint()
+    refuse_bad_values()
+    render_objects_for_prometheus()
+    render_without_a_minimum_of_in_sync_replicas()
+    open_the_ports_of_the_listeners()
+    pause_in_the_hook_before_kubernetes_1_34()

@@ -1,105 +1,99 @@
-"""Tests the Helm chart against a Kubernetes control plane on loopback, with Docker containers as pods.
+"""Tests the Helm chart on a Kubernetes cluster of one node, which it builds. It needs root.
 
-DRAVE_KUBERNETES names a directory with helm, kubectl, etcd, kube-apiserver and kube-controller-manager.
+DRAVE_KUBERNETES names a directory with the programs of Kubernetes, and with helm, etcd and coredns.
 DRAVE_S3_SERVERS names a directory with minio.
 DRAVE_RELEASED names the binary of the previous release, or a list with colons that ends with it.
 """
 
 import argparse
 import os
-import shutil
 import signal
 import sys
-import tempfile
 import time
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
-import lifecycle
+import cluster
+import kubectl
 import manifests
-import pre_stop
-import rendering
+import removal
+import rollback
+import scaling
 import security
-import upgrade
+import updates
 import users
-from control_plane import ControlPlane
-from pod_runner import PodRunner
-from processes import ROOT, attempt, run
-from release import Release
+import validation
+from cluster import images
+from release import Build, Release
 
-STEPS = [*rendering.STEPS, *upgrade.STEPS, *users.STEPS, *lifecycle.STEPS, *security.STEPS, *manifests.STEPS]
+# Each step of a story continues from the previous one.
+STORIES: dict[str, Sequence[Callable[[Release], None]]] = {
+    "validation": validation.STEPS,
+    "updates": updates.STEPS + removal.STEPS,
+    "scaling": scaling.STEPS + removal.STEPS,
+    "rollback": rollback.STEPS + removal.STEPS,
+    "security": security.STEPS + removal.STEPS,
+    "users": users.STEPS + removal.STEPS,
+    "manifests": manifests.STEPS,
+}
+BEGUN = time.monotonic()
 
 
-def missing_tool() -> str | None:
-    if not os.environ.get("DRAVE_KUBERNETES"):
-        return "DRAVE_KUBERNETES (see --help)"
-    for tool in ("curl", "docker", "openssl", "strip", "/bin/bash-static", "/bin/busybox"):
-        if not shutil.which(tool):
-            return tool
-    return "a Docker engine" if attempt("docker", "info").returncode else None
+def report(text: str) -> None:
+    print(f"{time.monotonic() - BEGUN:5.0f} s  {text}", flush=True)
 
 
 def prepare_environment() -> None:
-    tools = os.path.abspath(os.environ["DRAVE_KUBERNETES"])
-    os.environ.update(DRAVE_KUBERNETES=tools, PATH=f"{ROOT}/tests/helm/bin:{tools}:{os.environ['PATH']}")
-    # These variables could select another cluster.
+    # These variables could select another cluster, or a proxy.
     for name in list(os.environ):
-        if name.startswith(("HELM_", "DRAVE_BOOTSTRAP", "DRAVE_CONTEXT")):
+        if name.startswith(("HELM_", "DRAVE_BOOTSTRAP", "DRAVE_CONTEXT")) or name.lower().endswith("_proxy"):
             del os.environ[name]
-    # The pods read their mounted files as another user.
+    # The node reads the files of this process as another user.
     os.umask(0o022)
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, lambda number, _: sys.exit(128 + number))
 
 
-def start(cleanup: ExitStack, binary: Path) -> PodRunner:
-    name = f"drave-helm-{os.getpid()}"
-    folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory(prefix=f"{name}-")))
-    run("strip", "-o", folder / "drave", binary)
-    cleanup.callback(attempt, "docker", "rmi", name, f"{name}:latest-static")
-    run(ROOT / "packaging/images.sh", folder / "drave", name)
-    return PodRunner(cleanup, ControlPlane(cleanup, folder), name)
+def tell(story: str, parent: Path, current: Build, previous: Build) -> None:
+    folder = parent / story
+    folder.mkdir()
+    kubectl.enter_new_namespace(folder.name)
+    with ExitStack() as cleanup:
+        release = Release(cleanup, folder, current, previous)
+        try:
+            for step in STORIES[story]:
+                report(f"{story}: {step.__name__.replace('_', ' ')}")
+                step(release)
+        except Exception:
+            kubectl.print_state()
+            raise
 
 
-def test(release: Release, begun: float) -> None:
-    try:
-        for step in STEPS:
-            print(f"{time.monotonic() - begun:5.0f} s  {step.__name__.replace('_', ' ')}", flush=True)
-            step(release)
-    except Exception:
-        for name, log in {worker.name: worker.log for worker in list(release.runner.workers.values())}.items():
-            print(f"---- {name}\n{attempt('tail', '-n', '20', log).stdout}")
-        raise
-    print(f"{time.monotonic() - begun:5.0f} s  passed")
-
-
-def serve(runner: PodRunner) -> None:
-    tools = os.environ["DRAVE_KUBERNETES"]
-    print("# Run these in another shell. Ctrl-C here removes the cluster.")
-    print(f"export KUBECONFIG={os.environ['KUBECONFIG']} DRAVE_KUBERNETES={tools}")
-    print(f'export PATH="{ROOT}/tests/helm/bin:{tools}:$PATH"')
-    print(f"echo 'image: {{repository: {runner.name}, tag: latest}}' >values.yaml", flush=True)
-    signal.pause()
+def test(stories: list[str], current: Build, previous: Build) -> None:
+    with ExitStack() as cleanup:
+        node = cluster.start(cleanup, Path(os.environ["DRAVE_KUBERNETES"]))
+        for build in (current, previous):
+            images.load_drave(node, build.binary, build.tag)
+        images.load_static_drave(node, current.binary, "latest-static")
+        for story in stories:
+            tell(story, node.folder, current, previous)
+    report("passed")
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path)
-    parser.add_argument("--serve", action="store_true", help="only start the cluster, to try the chart by hand")
-    arguments, begun = parser.parse_args(), time.monotonic()
-    pre_stop.check()
-    if missing := missing_tool():
-        raise SystemExit(f"the test of the Helm chart needs {missing}")
-    for variable in ("DRAVE_S3_SERVERS", "DRAVE_RELEASED"):
-        if not arguments.serve and not os.environ.get(variable):
-            raise SystemExit(f"the test of the Helm chart needs {variable} (see --help)")
+    parser.add_argument("--only", nargs="+", choices=STORIES, default=list(STORIES), help="only these stories")
+    arguments = parser.parse_args()
+    if os.geteuid():
+        parser.error("only root can build the cluster")
+    for variable in ("DRAVE_KUBERNETES", "DRAVE_S3_SERVERS", "DRAVE_RELEASED"):
+        if not os.environ.get(variable):
+            parser.error(f"{variable} is not set (see --help)")
     prepare_environment()
-    with ExitStack() as cleanup:
-        runner = start(cleanup, arguments.binary)
-        if arguments.serve:
-            serve(runner)
-        else:
-            test(Release(runner), begun)
+    previous = Path(os.environ["DRAVE_RELEASED"].split(":")[-1])
+    test(arguments.only, Build(arguments.binary.resolve(), "latest"), Build(previous.resolve(), "previous"))
 
 
 if __name__ == "__main__":

@@ -1,10 +1,10 @@
 """Upgrades from the released chart, and removes users and ACLs from the values."""
 
-import re
 from typing import Any
 
+import kubectl
 from processes import refused, run, until
-from release import Release
+from release import Release, run_advice
 
 # The commit of 0.5.0, whose chart does not record which users and ACLs it created.
 RELEASED = "7fb1088"
@@ -84,9 +84,7 @@ def remove_only_what_the_chart_created(release: Release) -> None:
 
 def report_a_failure_and_complete_it_later(release: Release) -> None:
     before = access(release)
-    release.api.request(
-        "POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "empty"}, "stringData": {"password": ""}}
-    )
+    kubectl.create_secret("empty", {"password": ""})
     users = [{"name": "first", "password": "first"}, {"name": "second", "existingSecret": "empty"}]
     refused("failed: create user/second", release.apply, auth(*users))
     await_access(release, before | {"first"})
@@ -97,14 +95,9 @@ def report_a_failure_and_complete_it_later(release: Release) -> None:
 
 def hand_a_user_over(release: Release) -> None:
     before = access(release)
-    (command,) = re.findall(r"kubectl .* drave acl add .*'", release.apply(auth(OLD)))
-    run("bash", "-c", command)
+    run_advice(release.apply(auth(OLD)))
     release.apply(auth())
     await_access(release, before - {"old", "User:old allow read topic orders literal"})
-
-
-def uninstall(release: Release) -> None:
-    release.purge()
 
 
 STEPS = [
@@ -112,5 +105,4 @@ STEPS = [
     remove_only_what_the_chart_created,
     report_a_failure_and_complete_it_later,
     hand_a_user_over,
-    uninstall,
 ]
