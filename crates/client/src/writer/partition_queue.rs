@@ -325,6 +325,8 @@ fn is_full(error: &ClientError) -> bool {
 }
 
 fn can_pass(error: &ClientError) -> bool {
-    let codes = [ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::RequestTimedOut];
+    // A leader whose disk has failed is replaced.
+    let codes =
+        [ErrorCode::KafkaStorageError, ErrorCode::NotEnoughReplicasAfterAppend, ErrorCode::RequestTimedOut];
     error.is_outage() || error.is_transient() || error.code().is_some_and(|code| codes.contains(&code))
 }

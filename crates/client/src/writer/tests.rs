@@ -95,6 +95,15 @@ fn many_batches_are_in_flight_once_the_leader_knows_the_producer() {
     }
 }
 
+#[test]
+fn a_batch_follows_its_partition_away_from_a_failed_disk() {
+    let options = WriterOptions::default();
+    let mut queue = queue_of(PRODUCER, &options);
+    send(&mut queue);
+    let event = queue.answered(0, Err(refusal(ErrorCode::KafkaStorageError, "")), &options);
+    assert!(matches!(event, Some(WriteEvent::Delayed { .. })) && queue.leader.is_none(), "{event:?}");
+}
+
 /// The queue after the first batch was acknowledged, and the connection was lost with all others in flight.
 fn queue_in_doubt(options: &WriterOptions) -> PartitionQueue<i32> {
     let mut queue = queue_of(PRODUCER, options);
