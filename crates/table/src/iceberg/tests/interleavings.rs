@@ -8,10 +8,17 @@ use super::{HOUR, Writer};
 use crate::error::TableResult;
 use common::types::Wall;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use storage::sync::Mutex;
 use tokio::task::coop::unconstrained;
+
+type Actor = fn(&StepBucket) -> BoxFuture<'_, TableResult<()>>;
+
+const MERGING: Actor = |bucket| merging_committer(bucket).boxed();
+const PLAIN: Actor = |bucket| plain_committer(bucket).boxed();
+const CLEANER: Actor = |bucket| cleaner(bucket).boxed();
 
 /// Each commit expires all snapshots but the one before it.
 fn time(writer: &Writer) -> i64 {
@@ -59,10 +66,14 @@ async fn cleaner(bucket: &StepBucket) -> TableResult<()> {
 }
 
 /// Takes the choices of `path`, and the first ones after it. Returns each choice with the number of its alternatives.
-async fn run(start: &Objects, path: &[(usize, usize)], mut preemptions: usize) -> Vec<(usize, usize)> {
+async fn run(
+    start: &Objects,
+    actors: &[Actor],
+    path: &[(usize, usize)],
+    mut preemptions: usize,
+) -> Vec<(usize, usize)> {
     let bucket = StepBucket(Arc::new(Mutex::new(start.clone())));
-    let mut actors =
-        vec![merging_committer(&bucket).boxed(), plain_committer(&bucket).boxed(), cleaner(&bucket).boxed()];
+    let mut actors = Vec::from_iter(actors.iter().map(|actor| actor(&bucket)));
     let mut context = Context::from_waker(Waker::noop());
     actors.iter_mut().for_each(|actor| assert!(actor.poll_unpin(&mut context).is_pending()));
     let (mut choices, mut is_running) = (vec![], false);
@@ -89,7 +100,7 @@ async fn run(start: &Objects, path: &[(usize, usize)], mut preemptions: usize) -
 }
 
 /// Returns the number of interleavings.
-async fn explore(preemptions: usize) -> usize {
+async fn explore(actors: &[Actor], preemptions: usize) -> usize {
     let bucket = StepBucket::default();
     let mut writer = Writer::load(&bucket).await.unwrap();
     for _ in 0..8 {
@@ -98,7 +109,7 @@ async fn explore(preemptions: usize) -> usize {
     cleaner(&bucket).await.unwrap();
     let (start, mut path, mut count) = (bucket.0.lock().clone(), vec![], 0);
     loop {
-        (path, count) = (unconstrained(run(&start, &path, preemptions)).await, count + 1);
+        (path, count) = (unconstrained(run(&start, actors, &path, preemptions)).await, count + 1);
         while path.pop_if(|(choice, options)| *choice + 1 == *options).is_some() {}
         let Some((choice, _)) = path.last_mut() else { return count };
         *choice += 1;
@@ -107,11 +118,14 @@ async fn explore(preemptions: usize) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn no_commit_lacks_a_file_or_repeats_a_row_after_one_preemption() {
-    assert!(explore(1).await > 100);
+    assert!(explore(&[MERGING, PLAIN, CLEANER], 1).await > 100);
 }
 
+/// The actors run in pairs, because all three together take more than eight minutes.
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn no_commit_lacks_a_file_or_repeats_a_row_after_two_preemptions() {
-    assert!(explore(2).await > 1000);
+    for pair in [[MERGING, PLAIN], [MERGING, CLEANER], [PLAIN, CLEANER]] {
+        assert!(explore(&pair, 2).await > 100);
+    }
 }
