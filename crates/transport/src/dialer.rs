@@ -191,7 +191,7 @@ impl Dialer {
         &self.listener
     }
 
-    /// Those of the chain with which the node identifies itself.
+    /// The expiries in the chain with which the node identifies itself.
     pub fn certificate_expiries(&self) -> Vec<ChainExpiry> {
         let security = self.security.load_full();
         let tls = security.as_ref().and_then(|security| security.tls.as_ref());

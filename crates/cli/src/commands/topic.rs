@@ -166,15 +166,7 @@ impl TopicArgs {
         screen: &mut Screen,
     ) -> Result<(), CommandError> {
         match self.action {
-            TopicAction::List { internal } => {
-                let mut table = Table::new(&["topic", "partitions", "replicas"]);
-                for topic in cluster.all_topics().await?.iter().filter(|topic| internal || !topic.is_internal)
-                {
-                    let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
-                    table.push([topic.name.as_str().into(), topic.partitions.len().into(), replicas.into()]);
-                }
-                screen.show(table)?;
-            }
+            TopicAction::List { internal } => screen.show(list(cluster, internal).await?)?,
             TopicAction::Show { topics } => describe(cluster, screen, &topics).await?,
             TopicAction::Waiting { topic } => {
                 // It reads the whole topic.
@@ -233,6 +225,15 @@ impl TopicArgs {
         }
         Ok(())
     }
+}
+
+async fn list(cluster: &mut ClusterClient, with_internal: bool) -> Result<Table, ClientError> {
+    let mut table = Table::new(&["topic", "partitions", "replicas"]);
+    for topic in cluster.all_topics().await?.iter().filter(|topic| with_internal || !topic.is_internal) {
+        let replicas = topic.partitions.iter().map(|partition| partition.replicas.len()).max();
+        table.push([topic.name.as_str().into(), topic.partitions.len().into(), replicas.into()]);
+    }
+    Ok(table)
 }
 
 async fn confirm_deletion(

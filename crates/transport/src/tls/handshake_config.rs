@@ -207,7 +207,7 @@ impl ListenerKeys {
 }
 
 impl ServerTls {
-    /// Those of the chains that the node uses from the key store.
+    /// The expiries in the chains that the node uses from the key store.
     pub fn expiries(&self) -> &[ChainExpiry] {
         &self.expiries
     }
@@ -350,7 +350,7 @@ impl ClientTls {
         ClientTls::with_key(settings, client_key(settings)?)
     }
 
-    /// Those of the node's own chain.
+    /// The expiries in the node's own chain.
     pub(crate) fn expiries(&self) -> &[ChainExpiry] {
         &self.expiries
     }

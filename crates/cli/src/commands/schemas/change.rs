@@ -17,7 +17,7 @@ pub(crate) struct NewSchemaArgs {
     subject: String,
     /// The schema file, or - for standard input. The output of drave schema show --output json is accepted too
     file: PathBuf,
-    /// avro, protobuf or json. Defaults to the file's extension: .avsc, .proto or .json. A .json file may also contain Avro
+    /// avro, protobuf or json. Defaults to the file's extension: .avsc, .proto or .json, which may also hold Avro
     #[arg(long, value_name = "format", value_parser = |name: &str| name.to_uppercase().parse::<SchemaType>())]
     format: Option<SchemaType>,
     /// A schema that this one uses, by its type name, import path or $ref; may be repeated

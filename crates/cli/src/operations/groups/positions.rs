@@ -14,7 +14,7 @@ pub(crate) type EndOffsets = BTreeMap<NamedPartition, Option<i64>>;
 
 /// The members and the position of a group.
 #[derive(Debug, Default)]
-pub(crate) struct GroupPosition {
+pub(crate) struct ListedPosition {
     pub members: usize,
     committed: BTreeMap<NamedPartition, i64>,
     /// The lag in each partition of a share group.
@@ -26,7 +26,7 @@ pub(crate) async fn positions(
     cluster: &ClusterClient,
     groups: &[CoordinatedGroup],
     patience: Duration,
-) -> (BTreeMap<String, GroupPosition>, bool) {
+) -> (BTreeMap<String, ListedPosition>, bool) {
     let (unused, active): (Vec<_>, Vec<_>) = groups.iter().partition(|group| group.state == "Empty");
     // A coordinator that hangs must not hold up the others.
     let mut by_coordinator = BTreeMap::<i32, Vec<_>>::new();
@@ -38,7 +38,7 @@ pub(crate) async fn positions(
         let (mut cluster, mut found) = (cluster.fork(), vec![]);
         let all = async {
             for page in own.chunks(PAGE) {
-                found.extend(GroupPosition::of_each(&mut cluster, page).await);
+                found.extend(ListedPosition::of_each(&mut cluster, page).await);
             }
         };
         let is_complete = timeout(patience, all).await.is_ok();
@@ -51,7 +51,7 @@ pub(crate) async fn positions(
 
 pub(crate) async fn end_offsets(
     cluster: &mut ClusterClient,
-    positions: impl Iterator<Item = &GroupPosition>,
+    positions: impl Iterator<Item = &ListedPosition>,
     patience: Duration,
 ) -> Option<EndOffsets> {
     let wanted = BTreeSet::from_iter(positions.flat_map(|position| position.committed.keys()));
@@ -69,12 +69,12 @@ pub(crate) async fn end_offsets(
     Some(ends)
 }
 
-impl GroupPosition {
+impl ListedPosition {
     /// Omits the groups that cannot be described.
     async fn of_each(
         cluster: &mut ClusterClient,
         groups: &[&CoordinatedGroup],
-    ) -> Vec<(String, GroupPosition)> {
+    ) -> Vec<(String, ListedPosition)> {
         let names = |is_share| {
             Vec::from_iter(groups.iter().filter(|it| it.is_share() == is_share).map(|it| it.group.clone()))
         };
@@ -83,7 +83,7 @@ impl GroupPosition {
             let Ok(found) = found else { continue };
             positions.push((
                 group,
-                GroupPosition {
+                ListedPosition {
                     members: found.members.len(),
                     committed: found.committed,
                     shared: BTreeMap::new(),
@@ -97,7 +97,7 @@ impl GroupPosition {
                 found.map_or(0, |it| it.members.len()),
                 offsets.into_iter().map(|(place, it)| (place, it.lag)).collect(),
             );
-            positions.push((group, GroupPosition { members, shared, ..GroupPosition::default() }));
+            positions.push((group, ListedPosition { members, shared, ..ListedPosition::default() }));
         }
         positions
     }
@@ -128,7 +128,7 @@ mod tests {
         let ends = Some([(place("a"), Some(9)), (place("b"), Some(3)), (place("offline"), None)].into());
         let lag = |topics: &[&str]| {
             let committed = topics.iter().map(|topic| (place(topic), 4)).collect();
-            GroupPosition { committed, ..GroupPosition::default() }.lag(&ends)
+            ListedPosition { committed, ..ListedPosition::default() }.lag(&ends)
         };
         assert_eq!([lag(&["a", "b", "deleted"]), lag(&["a", "offline"]), lag(&[])], [Some(5), None, None]);
     }
