@@ -36,7 +36,8 @@ pub fn distinguished_name(certificate: &[u8]) -> Option<String> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateExpiry {
     pub at: Wall,
-    notice: Duration,
+    /// The time before the end from which a renewal is overdue.
+    pub(crate) notice: Duration,
     /// The subject and the serial number, which are the same on all nodes that share the certificate.
     name: String,
 }

@@ -117,7 +117,14 @@ pub fn expiries(chain: &Certificates, trusted: &Certificates) -> Vec<ChainExpiry
     let expiry = |(place, link): (usize, &Link<'_>)| {
         Some(ChainExpiry { certificate: CertificateExpiry::of(link.der)?, is_authority: place > 0 })
     };
-    path(chain, &links(trusted)).iter().enumerate().filter_map(expiry).collect()
+    let mut expiries = Vec::from_iter(path(chain, &links(trusted)).iter().enumerate().filter_map(expiry));
+    // A CA with a short life needs as much time for its replacement as the certificates that it has issued.
+    let mut notice = Duration::ZERO;
+    for ChainExpiry { certificate, .. } in &mut expiries {
+        notice = notice.max(certificate.notice);
+        certificate.notice = notice;
+    }
+    expiries
 }
 
 /// Checks that whoever has accepted the chain `old` also accepts `new`, apart from their names. `old` may have expired.
@@ -224,6 +231,20 @@ mod tests {
         let found = expiries(&store(&[&node, &unrelated, &issuer]), &store(&[&unrelated, &root]));
         let found = Vec::from_iter(found.iter().map(|it| (it.certificate.at, it.is_authority)));
         assert_eq!(found, [(year(2060), false), (year(2040), true), (year(2050), true)]);
+    }
+
+    #[test]
+    fn a_new_ca_that_ends_soon_is_overdue_if_it_has_issued_a_lasting_certificate() {
+        let mut brief = params("issuer", 2040);
+        brief.not_before = brief.not_after - Duration::from_hours(48);
+        let issuer = sign(brief, None);
+        let node = certify("node", 2060, Some(&issuer));
+        let now = year(2040).minus(Duration::from_hours(47));
+        let found = expiries(&store(&[&node, &issuer]), &[]);
+        assert_eq!(
+            Vec::from_iter(found.iter().map(|it| it.certificate.overdue(now).is_some())),
+            [false, true]
+        );
     }
 
     #[test]
