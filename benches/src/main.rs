@@ -92,6 +92,7 @@ pub struct Options {
 enum Choice {
     Floor,
     Drave,
+    CachingDrave,
     Earlier,
     Kafka,
     TunedKafka,

@@ -168,6 +168,7 @@ impl Session {
         let choice = match kind {
             Kind::Floor => Choice::Floor,
             Kind::Drave(build) if *build == self.programs.drave => Choice::Drave,
+            Kind::Drave(build) if build.has_write_caching => Choice::CachingDrave,
             Kind::Drave(_) => Choice::Earlier,
             Kind::Kafka => Choice::Kafka,
             Kind::TunedKafka(_) => Choice::TunedKafka,
@@ -230,7 +231,8 @@ fn kinds(programs: &Programs, bed: &Bed) -> Vec<Kind> {
     let other =
         |(name, address): &(String, String)| Kind::Other { name: name.clone(), address: address.clone() };
     let kafka = programs.kafka.iter().flat_map(|_| [Kind::Kafka, Kind::TunedKafka(bed.tuning)]);
-    let builds = [&programs.drave].into_iter().chain(&programs.earlier).cloned().map(Kind::Drave);
+    let measured = [programs.drave.clone(), programs.drave.with_write_caching()];
+    let builds = measured.into_iter().chain(programs.earlier.clone()).map(Kind::Drave);
     [Kind::Floor].into_iter().chain(builds).chain(kafka).chain(programs.others.iter().map(other)).collect()
 }
 

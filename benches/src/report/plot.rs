@@ -102,7 +102,9 @@ fn draw_line(chart: &mut Chart<'_, '_>, line: &Line, marked: bool) -> Result<()>
     let points = line.points.iter().copied().filter(|_| marked);
     match line.name.as_str() {
         "Floor" => chart.draw_series(points.map(|at| Cross::new(at, 4, color.stroke_width(2)))).map(drop)?,
-        "Drave" => chart.draw_series(points.map(|at| Circle::new(at, 4, color.filled()))).map(drop)?,
+        "Drave" | "Caching Drave" => {
+            chart.draw_series(points.map(|at| Circle::new(at, 4, color.filled()))).map(drop)?
+        }
         _ => chart.draw_series(points.map(|at| TriangleMarker::new(at, 6, color.filled()))).map(drop)?,
     }
     Ok(())
@@ -130,6 +132,7 @@ fn color(name: &str) -> RGBColor {
     match name {
         "Floor" => RGBColor(110, 110, 110),
         "Drave" => RGBColor(0, 114, 178),
+        "Caching Drave" => RGBColor(40, 150, 200),
         "Apache Kafka" => RGBColor(213, 94, 0),
         "Tuned Kafka" => RGBColor(170, 85, 135),
         _ => RGBColor(0, 130, 95),

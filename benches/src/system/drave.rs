@@ -4,7 +4,7 @@ use super::process::Process;
 use super::{HTTP_DISTANCE, Setup, properties_of, write_properties};
 use crate::load::topics;
 use crate::load::wire::Wire;
-use crate::work::DRAVE;
+use crate::work::{CACHING_DRAVE, DRAVE};
 use anyhow::{Context, Result, ensure};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -13,12 +13,14 @@ use std::time::{Duration, Instant};
 
 /// The first port of the measured build.
 const PORT: u16 = 29400;
+const CACHING_PORT: u16 = 28800;
 /// The first port of the first earlier build, and the distance to that of the next one.
 const EARLIER_PORT: u16 = 30200;
 const EARLIER_DISTANCE: u16 = 200;
 /// The records of a round leave the page cache before the next one, as those of the floor do.
 const DELETE_AT_ONCE: [&str; 4] =
     ["--override", "drave.topic.restore.ms=0", "--override", "log.segment.delete.delay.ms=0"];
+const WRITE_CACHING: [&str; 2] = ["--override", "drave.write.caching=true"];
 const DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A binary of Drave. Each has ports of its own, so that several can run together.
@@ -26,6 +28,7 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Build {
     pub name: String,
     pub program: PathBuf,
+    pub has_write_caching: bool,
     port: u16,
     /// The threads that serve requests. `None`: one for each core.
     workers: Option<usize>,
@@ -33,13 +36,17 @@ pub struct Build {
 
 impl Build {
     pub fn measured(program: PathBuf) -> Build {
-        Build { name: DRAVE.into(), program, port: PORT, workers: None }
+        Build { name: DRAVE.into(), program, has_write_caching: false, port: PORT, workers: None }
     }
 
     /// A build to compare with. Its path is its name.
     pub fn earlier(program: PathBuf, number: u16) -> Build {
         let (name, port) = (program.display().to_string(), EARLIER_PORT + number * EARLIER_DISTANCE);
-        Build { name, program, port, workers: None }
+        Build { name, port, ..Build::measured(program) }
+    }
+
+    pub fn with_write_caching(&self) -> Build {
+        Build { name: CACHING_DRAVE.into(), has_write_caching: true, port: CACHING_PORT, ..self.clone() }
     }
 
     pub fn with_workers(&self, workers: usize) -> Build {
@@ -94,7 +101,11 @@ impl Build {
         let log = dir.join(format!("node{node}/log"));
         let mut command = Command::new(&self.program);
         command.envs(self.workers.map(|workers| ("TOKIO_WORKER_THREADS", workers.to_string())));
-        Process::start(command.arg(properties_of(dir, node)).args(DELETE_AT_ONCE), &log)
+        command.arg(properties_of(dir, node)).args(DELETE_AT_ONCE);
+        if self.has_write_caching {
+            command.args(WRITE_CACHING);
+        }
+        Process::start(&mut command, &log)
     }
 }
 

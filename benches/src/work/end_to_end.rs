@@ -27,6 +27,7 @@ pub const BED: Bed = Bed {
     title: "End-to-end latency with the Java client",
     nodes: 3,
     floor: false,
+    write_caching: true,
     others: false,
     works: &[
         work("end-to-end-1p", "1 KiB records at 5,000/s, 1 partition, 3 replicas", deliver::<1>),

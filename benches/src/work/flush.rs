@@ -64,6 +64,7 @@ fn durable(system: &System, scale: &Scale, round: usize, producers: usize) -> Re
         Ok(costs(&spent, acks * batch.len(), acks)
             .with_latency(&latencies)
             .with("acks/s", acks_per_second)
+            .with("raw fsync µs", 1e6 / syncs_per_second)
             .with("ack rate ÷ raw fsync rate", acks_per_second / syncs_per_second))
     })
 }

@@ -176,6 +176,7 @@ const fn absolute(figure: &'static str, bound: f64) -> Goal {
 }
 
 pub const DRAVE: &str = "Drave";
+pub const CACHING_DRAVE: &str = "Caching Drave";
 const FLOOR: &str = "Floor";
 pub const KAFKA: &str = "Apache Kafka";
 pub const TUNED_KAFKA: &str = "Tuned Kafka";
@@ -196,6 +197,8 @@ pub struct Bed {
     pub has_authorizer: bool,
     /// Whether the floor takes part.
     pub floor: bool,
+    /// Whether a second Drave takes part, with write caching, which is the guarantee of Kafka.
+    pub write_caching: bool,
     /// Whether Apache Kafka takes part.
     pub kafka: bool,
     /// If a default limits Kafka in this work, a second Kafka with these settings takes part too.
@@ -217,6 +220,7 @@ impl Bed {
         has_share_groups: false,
         has_authorizer: false,
         floor: true,
+        write_caching: false,
         kafka: true,
         tuning: &[],
         others: true,
@@ -263,14 +267,21 @@ impl Bed {
             Kind::Other { .. } => self.others,
             Kind::Kafka => self.kafka,
             Kind::TunedKafka(_) => !self.tuning.is_empty(),
-            Kind::Drave(_) => true,
+            Kind::Drave(build) => self.write_caching || !build.has_write_caching,
         }
     }
 }
 
 pub const BEDS: &[Bed] = &[
     Bed::ONE_NODE,
-    Bed { title: "Three nodes, acks=all", nodes: 3, others: false, works: THREE_NODES, ..Bed::ONE_NODE },
+    Bed {
+        title: "Three nodes, acks=all",
+        nodes: 3,
+        write_caching: true,
+        others: false,
+        works: THREE_NODES,
+        ..Bed::ONE_NODE
+    },
     end_to_end::BED,
     Bed {
         title: "Many partitions on three nodes",
@@ -334,11 +345,18 @@ pub const BEDS: &[Bed] = &[
         ..Bed::ONE_NODE
     },
     Bed { title: "Group heartbeats on one node", others: false, works: groups::HEARTBEATS, ..Bed::ONE_NODE },
-    Bed { title: "Standard tools", floor: false, works: tools::WORKS, ..Bed::ONE_NODE },
+    Bed {
+        title: "Standard tools on one node",
+        floor: false,
+        write_caching: true,
+        works: tools::WORKS,
+        ..Bed::ONE_NODE
+    },
     Bed {
         title: "Standard tools on three nodes",
         nodes: 3,
         floor: false,
+        write_caching: true,
         others: false,
         works: tools::THREE_NODES,
         ..Bed::ONE_NODE
@@ -359,9 +377,9 @@ pub const BEDS: &[Bed] = &[
     Bed::alone("Cold reads", cold::WORKS),
     Bed::alone("Compaction", &[compaction::WORK]),
     Bed::alone("Idle footprint", &[memory::IDLE]),
-    Bed::alone("Scalability on one node", scale::WORKS),
+    Bed { write_caching: true, ..Bed::alone("Scalability on one node", scale::WORKS) },
     Bed::alone("Scalability on three nodes", &[three_nodes::WORK]),
-    Bed::alone("Startup time", start::WORKS),
+    Bed { write_caching: true, ..Bed::alone("Startup time", start::WORKS) },
     Bed::alone("A broker for a test", test_broker::WORKS),
     // Kafka has no such topics.
     Bed { kafka: false, ..Bed::alone("Scheduled delivery", schedule::WORKS) },

@@ -24,6 +24,7 @@ pub const ONE_NODE: Bed = Bed {
     title: "Real clients with SASL_SSL on one node",
     has_sasl_ssl: true,
     floor: false,
+    write_caching: true,
     others: false,
     works: WORKS,
     ..Bed::ONE_NODE

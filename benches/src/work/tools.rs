@@ -22,7 +22,7 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "tools-producer-perf",
         row: 15,
-        title: "kafka-producer-perf-test.sh, 1 KiB records, acks=1",
+        title: "kafka-producer-perf-test.sh, 1 KiB records, acks=all",
         columns: &["MB/s", "broker CPU s/GB", "p50 ms", "p99 ms", "p99.9 ms"],
         goals: &[],
         run: Run::Client(Client::KafkaTools, producer_perf),
@@ -38,7 +38,7 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "tools-e2e-latency",
         row: 15,
-        title: "kafka-e2e-latency.sh, one 1 KiB record at a time, acks=1",
+        title: "kafka-e2e-latency.sh, one 1 KiB record at a time, acks=all",
         columns: &["average ms", "p50 ms", "p99 ms", "p99.9 ms", "broker CPU µs/record"],
         goals: &[],
         run: Run::Client(Client::KafkaTools, e2e_latency),
@@ -46,7 +46,7 @@ pub const WORKS: &[Work] = &[
     Work {
         id: "tools-kcat-producer",
         row: 15,
-        title: "librdkafka: kcat produces 1 KiB records, acks=1",
+        title: "librdkafka: kcat produces 1 KiB records, acks=all",
         columns: &["MB/s", "broker CPU s/GB"],
         goals: &[],
         run: Run::Client(Client::Kcat, kcat_producer),
@@ -80,10 +80,6 @@ pub const THREE_NODES: &[Work] = &[
     },
 ];
 
-fn acks(system: &System) -> &'static str {
-    if system.nodes() > 1 { "all" } else { "1" }
-}
-
 fn producer_perf(system: &System, scale: &Scale, round: usize) -> Result<Found> {
     let topic = format!("producer-perf-{round}");
     let records = scale.bytes / FRACTION / RECORD;
@@ -91,7 +87,6 @@ fn producer_perf(system: &System, scale: &Scale, round: usize) -> Result<Found> 
         let mut tool = system.kafka_tool("kafka-producer-perf-test.sh")?;
         tool.args(["--bootstrap-server", system.address(), "--topic", &topic, "--throughput", "-1"]);
         tool.args(["--num-records", &records.to_string(), "--record-size", &RECORD.to_string()]);
-        tool.args(["--command-property", &format!("acks={}", acks(system))]);
         prepare_free_pages(system, scale.bytes)?;
         let (said, spent) = spent(&system.pids(), || said_by(&mut tool, Stdio::null()))?;
         has_all(&leaders[0], &topic, records)?;
@@ -123,7 +118,7 @@ fn e2e_latency(system: &System, scale: &Scale, round: usize) -> Result<Found> {
     let records = 500 * scale.duration.as_secs() as usize;
     with_topic(system, &topic, 1, |leaders| {
         let mut tool = system.kafka_tool("kafka-e2e-latency.sh")?;
-        tool.args([system.address(), &topic, &records.to_string(), acks(system), &RECORD.to_string()]);
+        tool.args([system.address(), &topic, &records.to_string(), "all", &RECORD.to_string()]);
         let (said, spent) = spent(&system.pids(), || said_by(&mut tool, Stdio::null()))?;
         has_all(&leaders[0], &topic, records)?;
         let found = Found::default()
@@ -141,7 +136,7 @@ fn kcat_producer(system: &System, scale: &Scale, round: usize) -> Result<Found> 
     let lines = lines(records)?;
     with_topic(system, &topic, 1, |leaders| {
         let mut kcat = system.kcat()?;
-        kcat.args(["-P", "-b", system.address(), "-t", &topic, "-p", "0", "-X", "acks=1"]);
+        kcat.args(["-P", "-b", system.address(), "-t", &topic, "-p", "0"]);
         prepare_free_pages(system, scale.bytes)?;
         let (_, spent) = spent(&system.pids(), || said_by(&mut kcat, lines.into()))?;
         has_all(&leaders[0], &topic, records)?;
