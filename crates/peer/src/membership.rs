@@ -131,6 +131,8 @@ pub struct MembershipTask {
     alias_term: Option<u64>,
     /// The last report of a majority that lost its metadata.
     lost: Option<String>,
+    /// A leader has accepted this node, and has not contacted it since.
+    is_accepted: bool,
     /// When this node, as the leader, first saw each member.
     first_seen: BTreeMap<u64, Instant>,
 }
@@ -183,6 +185,7 @@ impl MembershipTask {
             started: Instant::now(),
             alias_term: None,
             lost: None,
+            is_accepted: false,
             first_seen: BTreeMap::new(),
         }
     }
@@ -230,6 +233,7 @@ impl MembershipTask {
     }
 
     async fn perform(&mut self, step: &Step, status: &QuorumStatus) {
+        self.is_accepted &= *step == Step::FindLeader;
         match step {
             Step::Stay if status.is_leader() => {}
             Step::Stay => self.lost = None,
@@ -251,7 +255,7 @@ impl MembershipTask {
             Step::FindLeader => {
                 self.alias_term = None;
                 if let Some(leader) = self.find_leader(status).await {
-                    self.join(&leader, &self.me).await;
+                    self.join(&leader, &self.me.clone()).await;
                 }
             }
         }
@@ -260,7 +264,7 @@ impl MembershipTask {
     /// Asks the leader to store the present address. `is_contacted` is whether a leader had already reached this
     /// process.
     async fn report_address(&mut self, leader: &str, status: &QuorumStatus, is_contacted: bool) {
-        let response = self.join(leader, &self.me).await;
+        let response = self.join(leader, &self.me.clone()).await;
         // The refusal alone proves no alias: for a few seconds, the leader also counts the last response of this node's
         // previous process.
         if response != Some(JoinQuorumResponse::IsElsewhere) || !is_contacted {
@@ -288,12 +292,15 @@ impl MembershipTask {
         is_alias.then(|| MemberAddress { at: known.at, ..self.me.address.clone() })
     }
 
-    async fn join(&self, leader: &str, me: &LocalMember) -> Option<JoinQuorumResponse> {
+    async fn join(&mut self, leader: &str, me: &LocalMember) -> Option<JoinQuorumResponse> {
         let at = &me.address.at;
         let joined = me.join(&self.client, leader, self.cluster_id()).await;
         match &joined {
+            // The request is repeated while the leader's DNS cache has an old address of this node.
+            Some(JoinQuorumResponse::Yes) if self.is_accepted => {}
             Some(JoinQuorumResponse::Yes) => {
-                tracing::info!(leader, %at, "rejoined the quorum")
+                self.is_accepted = true;
+                tracing::info!(leader, %at, "the leader of the quorum has accepted this node, and will connect to it")
             }
             other => tracing::debug!(leader, %at, ?other, "failed to join the quorum"),
         }
