@@ -26,7 +26,7 @@ pub(crate) struct TopicDependents {
     writers: BTreeMap<String, Vec<String>>,
     /// The dead letters of those groups that a redrive would return.
     awaiting: BTreeMap<String, i64>,
-    /// A node has not responded.
+    /// A node has not responded in time.
     is_incomplete: bool,
 }
 
@@ -94,7 +94,7 @@ impl TopicDependents {
     pub fn warnings(&self, topic: &str, is_empty: bool) -> Vec<String> {
         let list = |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(", ");
         let mut warnings = Vec::from_iter(self.is_incomplete.then(|| {
-            format!("a node is not responding, so further groups or schedules may depend on {topic}")
+            format!("not all groups and schedules could be read, so further ones may depend on {topic}")
         }));
         warnings.extend(
             self.senders.get(topic).map(|it| format!("schedules that deliver to {topic}: {}", list(it))),
