@@ -6,12 +6,13 @@ from pathlib import Path
 from processes import ROOT, run
 
 # No broker is fenced, and no partition is under-replicated. The first $REFUSALS checks for --in-sync fail.
-# $VOTERS has the answer of each voter's hook. A sleep takes 100 seconds.
+# $VOTERS has the answer of each voter's hook, and $DNS that for the pods' Service. A sleep takes 100 seconds.
 COMMANDS = """
 sleep() { SECONDS=$((SECONDS + 100)); }
 busybox() { :; }
 timeout() {
   [[ ! $* =~ busybox.*drave-([0-2]) ]] || cut -d , -f $((BASH_REMATCH[1] + 1)) <<<"$VOTERS"
+  [[ $* != *nslookup* ]] || echo "$DNS"
   [[ $* == *--in-sync* ]] || return 0
   echo >>checks
   (($(wc -l <checks) > REFUSALS)) || { echo "$PROBLEM" >&2; return "$STATUS"; }
@@ -19,12 +20,14 @@ timeout() {
 """
 
 
-def checks(pod: int, refusal: str, status: int, refusals: int, voters: str = ",,", pause: int = 0) -> int:
+def checks(
+    pod: int, refusal: str, status: int, refusals: int, voters: str = ",,", pause: int = 0, dns: str = ""
+) -> int:
     """How often the hook checks the cluster."""
     hook = (ROOT / "packaging/helm/drave/scripts/pre-stop.sh").read_text()
     hook = hook.replace("/proc/1/fd/2", "log").replace("/tmp/", "./")
     identity = [f"POD_NAME=drave-{pod}", "POD_DOMAIN=invalid"]
-    results = [f"PROBLEM={refusal}", f"STATUS={status}", f"REFUSALS={refusals}", f"VOTERS={voters}"]
+    results = [f"PROBLEM={refusal}", f"STATUS={status}", f"REFUSALS={refusals}", f"VOTERS={voters}", f"DNS={dns}"]
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "checks").touch()
         run("env", "-C", folder, *identity, *results, "bash", "-s", "3600", str(pause), stdin=COMMANDS + hook)
@@ -50,6 +53,8 @@ def check() -> None:
         for states in cases.split():
             voters = ",".join(answers[state] for state in states)
             assert waits(0, "voter\t2\tis down", voters=voters) == must_wait, states
+    for dns, count in (("server can't find invalid: NXDOMAIN", 0), ("SERVFAIL", 9), ("connection timed out", 9)):
+        assert checks(0, "voter\t2\tis down", 1, 8, dns=dns) == count, dns
     assert [checks(0, "", 0, 0, pause=pause) for pause in (0, 300)] == [1, 4]
 
 

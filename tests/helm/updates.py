@@ -1,8 +1,9 @@
 """Installs a release, changes its settings, and stops its pods."""
 
 import kubectl
+import removal
 from cluster import kubelet, node
-from processes import refused, run, until
+from processes import attempt, refused, run, until
 from release import Release, run_advice
 
 
@@ -105,6 +106,19 @@ def stop_all_pods(release: Release) -> None:
     release.check_records()
 
 
+def uninstall_while_a_pod_is_down(release: Release) -> None:
+    """The other pods still reach each other, and would wait for it."""
+    logs = release.follow_logs("drave-0", "drave-1")
+    with kubectl.cordoned(node.NAME):
+        run("kubectl", "delete", "pod", "drave-2")
+        # Helm deletes the Service first too, but the pods can begin to stop before its name is gone.
+        run("kubectl", "delete", "service", "drave-nodes")
+        lookup = ["busybox", "nslookup", f"drave-nodes.{release.namespace}.svc.cluster.local"]
+        until("the name is gone", lambda: "NXDOMAIN" in attempt("kubectl", "exec", "drave-0", "--", *lookup).stdout)
+        removal.uninstall(release)
+    assert logs().count("stopping, because the release is uninstalled") == 2
+
+
 STEPS = [
     install,
     keep_the_quorum_while_a_pod_is_down,
@@ -114,4 +128,6 @@ STEPS = [
     change_the_minimum_of_in_sync_replicas,
     read_racks_from_the_nodes,
     stop_all_pods,
+    uninstall_while_a_pod_is_down,
+    removal.delete_the_volumes_and_the_namespace,
 ]

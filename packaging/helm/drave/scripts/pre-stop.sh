@@ -33,7 +33,7 @@ missing_replicas() {
     awk -v isr="Isr: ([0-9]+,)*$id([^0-9]|\$)" '$0 ~ isr {n++} END {if (n) print n " partitions are under-replicated"}'
 }
 
-# Fails if this broker serves no clients, the quorum is lost, or the release is uninstalled. Waiting is useless then.
+# Fails if this broker serves no clients, or the quorum is lost. Waiting is useless then.
 reasons_to_wait() {
   local refusal status reasons
   # Unlike missing_replicas, this check ignores the new replicas of a reassignment.
@@ -60,12 +60,21 @@ all_voters_are_leaving() {
   ((terminating >= 2))
 }
 
+# The pods' Service includes this terminating pod, so its name resolves until the Service is deleted. A DNS server that
+# fails gives another answer.
+is_uninstalled() {
+  [[ $(timeout 5 busybox nslookup -type=a "$POD_DOMAIN" 2>&1) == *NXDOMAIN* ]]
+}
+
 # Kubernetes does not tell a pod which others are terminating, so each says so itself until its container ends.
 busybox nc -ll -p 9095 -e echo terminating </dev/null &>/dev/null &
 
 failures=0 logged=
 while ((SECONDS < limit && failures < 5)) && [ ! -e /tmp/stop ]; do
-  if all_voters_are_leaving; then
+  if is_uninstalled; then
+    log "stopping, because the release is uninstalled"
+    exit 0
+  elif all_voters_are_leaving; then
     log "stopping, because all voters are terminating"
     exit 0
   elif reasons=$(reasons_to_wait); then
