@@ -80,7 +80,7 @@ HEAVY = [
     Check(
         NIGHTLY,
         "kubernetes",
-        ("root", "Kubernetes", "S3 servers", "openssl", "previous release"),
+        ("root", "Kubernetes", "S3 servers", "kcat", "openssl", "previous release"),
         f"python3 tests/helm/run.py {BINARY}",
     ),
     *(

@@ -17,24 +17,29 @@ from pathlib import Path
 import cluster
 import kubectl
 import manifests
+import manual
 import removal
 import rollback
 import scaling
 import security
 import updates
+import upgrade
 import users
 import validation
 from cluster import images
+from cluster.services import CACHED_NAMESPACE
 from release import Build, Release
 
 # Each step of a story continues from the previous one.
 STORIES: dict[str, Sequence[Callable[[Release], None]]] = {
     "validation": validation.STEPS,
-    "updates": updates.STEPS + removal.STEPS,
+    "updates": updates.STEPS,
     "scaling": scaling.STEPS + removal.STEPS,
+    "upgrade": upgrade.STEPS + removal.STEPS,
     "rollback": rollback.STEPS + removal.STEPS,
     "security": security.STEPS + removal.STEPS,
     "users": users.STEPS + removal.STEPS,
+    "manual": manual.STEPS + removal.STEPS,
     "manifests": manifests.STEPS,
 }
 BEGUN = time.monotonic()
@@ -56,7 +61,7 @@ def prepare_environment() -> None:
 
 
 def tell(story: str, parent: Path, current: Build, previous: Build) -> None:
-    folder = parent / story
+    folder = parent / (CACHED_NAMESPACE if story == "upgrade" else story)
     folder.mkdir()
     kubectl.enter_new_namespace(folder.name)
     with ExitStack() as cleanup:
