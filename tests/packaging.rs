@@ -1,6 +1,8 @@
 //! The packages as their users start them: images by test libraries, Compose files and health checks; the Debian
 //! package in a small Debian system.
 
+#[path = "packaging/image_pages.rs"]
+mod image_pages;
 #[path = "packaging/production.rs"]
 mod production;
 mod support;

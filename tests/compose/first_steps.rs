@@ -3,7 +3,7 @@
 use super::{Compose, FILE, IMAGE, NODES, SECURE, TIERED, make_store_image, port, service};
 use crate::support::docker::{make_images, ok};
 use crate::support::process::{Output, poll, run, wait_until};
-use crate::support::sample::{Sample, blocks};
+use crate::support::sample::{Sample, blocks, section};
 use crate::support::terminal::Terminal;
 use std::fs;
 use std::net::TcpStream;
@@ -139,6 +139,28 @@ fn the_samples_of_the_tutorial_show_their_output() {
         let expected = if sample.output.starts_with("unhealthy") { "1" } else { "0" };
         assert_eq!(code, expected, "{}: {output}", sample.command);
     }
+}
+
+#[test]
+#[ignore = "slow, needs Docker, openssl"]
+fn the_samples_for_a_secured_cluster_end_with_a_working_context() {
+    let cluster = Compose::prepare(&[FILE, SECURE], "");
+    make_images(IMAGE);
+    let clone = tempfile::tempdir().unwrap();
+    let copy = r#"cd "$0"; cp -r --parents docker-compose*.yml docs/certificates.sh packaging/compose "$1"; ln -s "$2" "$1""#;
+    let places = [env!("CARGO_MANIFEST_DIR"), clone.path().to_str().unwrap(), env!("CARGO_BIN_EXE_drave")];
+    ok("sh", &[&["-ec", copy][..], &places].concat());
+    let text = section(include_str!("../../docs/operate/security.md"), "Three nodes in containers")
+        .replace('…', "secret");
+    fs::write(clone.path().join("admin.properties"), blocks(&text, "properties")[0]).unwrap();
+    let commands = blocks(&text, "sh").concat().replace(" up\n", " up --detach\n");
+    let check =
+        "drave ready --nodes 3 --wait 2m --context secure; drave topic create orders --context secure";
+    let (output, code) = cluster.types(
+        clone.path(),
+        &format!("(set -e; export PATH=$PWD:$PATH XDG_CONFIG_HOME=$PWD/settings\n{commands}{check})"),
+    );
+    assert_eq!(code, "0", "{output}");
 }
 
 #[test]

@@ -39,6 +39,12 @@ def check_dashboard() -> None:
         subprocess.run(["promtool", "check", "rules", file.name], check=True)
 
 
+def check_sample_configuration() -> None:
+    (sample,) = re.findall(r"(?s)```yaml\n(.*?)```", (FILES.parent / "operate/monitor.md").read_text())
+    text = sample.replace("alerts.yml", str(FILES / "alerts.yml"))
+    subprocess.run(["promtool", "check", "config", "/dev/stdin"], input=text, text=True, check=True)
+
+
 def check_remedies() -> None:
     page = (FILES.parent / "operate/troubleshooting.md").read_text()
     for alert in re.findall(r"alert: (\w+)", (FILES / "alerts.yml").read_text()):
@@ -49,5 +55,6 @@ if __name__ == "__main__":
     check_rules(FILES / "alerts.yml")
     check_rules(FILES / "other-names.yml")
     check_dashboard()
+    check_sample_configuration()
     check_remedies()
     subprocess.run(["promtool", "test", "rules", HERE / "alerts.yml"], check=True)

@@ -25,6 +25,11 @@ impl Sample {
         samples
     }
 
+    /// Lets any text stand for these parts of the output, which differ between runs.
+    pub fn ignoring(self, parts: &[&str]) -> Sample {
+        Sample { output: parts.iter().fold(self.output, |output, part| output.replace(part, "…")), ..self }
+    }
+
     /// Whether a terminal shows this sample's output, at any width.
     pub fn is_shown(&self, shown: &str) -> bool {
         let lines = shown.lines().map(|line| line.rsplit(ERASE).next().unwrap_or_default());
@@ -47,6 +52,12 @@ pub fn fits<'a>(text: &str, parts: impl Iterator<Item = &'a str>) -> bool {
     inner
         .and_then(|inner| middle.iter().try_fold(inner, |rest, part| Some(rest.split_once(part)?.1)))
         .is_some()
+}
+
+/// The text from a heading to the next one of the second level.
+pub fn section<'a>(page: &'a str, heading: &str) -> &'a str {
+    let (_, text) = page.split_once(&format!("# {heading}\n")).expect("the page has the section");
+    text.split("\n## ").next().unwrap_or_default()
 }
 
 /// The code blocks in a language.

@@ -265,7 +265,7 @@ fn follow(file: &str) {
 }
 
 #[test]
-#[ignore = "slow, needs curl, jq, openssl, Python clients"]
+#[ignore = "slow, needs curl, jq, nginx, openssl, Python clients"]
 fn the_guides_can_be_followed_in_order_on_one_node() {
     follow("one-node.txt");
 }
@@ -277,7 +277,7 @@ fn the_guides_for_operators_can_be_followed_on_three_nodes() {
 }
 
 #[test]
-#[ignore = "slow, needs curl, jq, openssl, Python clients"]
+#[ignore = "slow, needs curl, HAProxy, jq, openssl, Python clients"]
 fn a_secured_cluster_is_backed_up_and_restored_as_in_the_guides() {
     follow("backups.txt");
 }

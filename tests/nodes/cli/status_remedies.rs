@@ -6,6 +6,7 @@ use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, BROKER, CONTROLLER, Cluster, DEFAULT_DURABILITY};
 use crate::support::port::Port;
 use crate::support::process::wait_until;
+use crate::support::sample::{Sample, section};
 use crate::support::wire::{Wire, text};
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
 use kafka_protocol::messages::{MetadataRequest, TopicName};
@@ -134,7 +135,17 @@ fn lost_records_are_reported_after_a_restart_until_the_loss_is_acknowledged() {
     user.run("drave", &["produce", "orders"], "3\n").ok();
     cluster.node(2).restart();
     let lost = "orders-0 lost acknowledged records: offsets 0 to 1";
-    remedy(&user, lost);
+    let page = include_str!("../../../docs/operate/troubleshooting.md");
+    let incident =
+        section(page, "Records were lost").replace("payments", "orders").replace("100 to 149", "0 to 1");
+    let (counts, copy) =
+        ("unhealthy: 1 problem, 1 warning", "PHjDh-W6S3-7bFlJL5bRpA.0.100.150.1798848925934");
+    user.await_sample(Sample::all(&incident).remove(0).ignoring(&[
+        counts,
+        copy,
+        "1798848938136",
+        "/var/lib/drave/data",
+    ]));
     cluster.node(2).terminate();
     cluster.node(2).restart();
     resolve(&user, lost, "topic set");

@@ -5,6 +5,7 @@ use crate::fixtures::user::{User, documented};
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::{poll, wait_until};
+use crate::support::sample::section;
 use crate::support::wire::{Wire, batch_of};
 use std::collections::BTreeSet;
 
@@ -58,8 +59,7 @@ pub fn follow_the_page(address: &str, is_kafka: bool) {
 
 /// The commands of a section with their output.
 fn samples(heading: &str) -> Vec<(&'static str, &'static str)> {
-    let (_, text) = PAGE.split_once(&format!("## {heading}\n")).expect("the page has the section");
-    documented(text.split("\n## ").next().unwrap()).collect()
+    documented(section(PAGE, heading)).collect()
 }
 
 /// Waits until `drave status` prints a sample, apart from line breaks and the size of a batch.

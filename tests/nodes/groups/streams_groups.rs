@@ -1,8 +1,9 @@
 //! Streams groups (KIP-1071), as members and administrators see them. Apache Kafka gives the same responses.
 
-use crate::fixtures::user::User;
+use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
 use crate::support::process::{coordinated, poll};
+use crate::support::sample::{blocks, section};
 use crate::support::wire::{Wire, text};
 use std::collections::BTreeSet;
 use transport::messages::streams_group_heartbeat_request::{
@@ -258,8 +259,8 @@ fn the_commands_show_an_application() {
     assert!(refused.contains("group counter has active members"), "{refused}");
     story.tell(&[("leave", "epoch -1")]);
     user.drave("group seek counter --to start --topic lines --yes").ok();
-    let delete = ["--delete", "--group", GROUP, "--delete-all-internal-topics", "--bootstrap-server"];
-    let deleted = user.run("kafka-streams-groups", &[&delete[..], &[&broker.address()]].concat(), "").ok();
+    let script = blocks(section(include_str!("../../../docs/use/groups.md"), "Streams groups"), "sh")[0];
+    let deleted = shell(&user, &script.replace("localhost:9092", &broker.address()));
     let topics = "These internal topics were deleted: counter-counts, counter-words\n";
     assert!(deleted.ends_with(topics), "{deleted}");
     assert_eq!(user.drave("group list").ok(), "");

@@ -4,6 +4,7 @@ use crate::fixtures::user::User;
 use crate::support::broker::Broker;
 use crate::support::cluster::Cluster;
 use crate::support::process::poll;
+use crate::support::sample::{Sample, section};
 use crate::support::wire::{Wire, batch_of};
 use std::fs;
 
@@ -79,7 +80,10 @@ fn a_sole_voter_gives_up_its_latest_changes_only_with_consent() {
     node.begin();
     assert!(!node.await_end().success());
     node.await_log(&mark(&node));
-    user.terminal(&format!("drave {}", mark(&node))).finish("y\n").ok();
+    let mut terminal = user.terminal(&format!("drave {}", mark(&node)));
+    terminal.await_text("[y/N] ");
+    let advice = section(include_str!("../../../docs/operate/repair.md"), "No voter has an intact log");
+    Sample::all(advice).remove(0).ignoring(&["11 of 12"]).check(&terminal.finish("y\n").ok());
     node.restart();
     assert_eq!(poll(|| Wire::connect(&node.address()).end(TOPIC)), Some(1));
     assert_eq!(fs::read(node.data().join(format!("{LOG}.damaged"))).unwrap(), damaged);

@@ -4,8 +4,10 @@ use crate::fixtures::admin::place;
 use crate::fixtures::user::User;
 use crate::support::cluster::Cluster;
 use crate::support::process::wait_until;
+use crate::support::sample::{Sample, section};
 use std::fs;
 
+const PAGE: &str = include_str!("../../../docs/operate/troubleshooting.md");
 const RESOLVE: &str = "partition resolve-conflict orders 0 --yes";
 
 #[test]
@@ -29,8 +31,10 @@ fn the_follower_keeps_its_records_and_the_command_of_the_status_elects_it() {
     cluster.until_all(1, "node 2 leads", |partitions| partitions.iter().any(|it| it.leader_id.0 == 2));
     cluster.node(3).restart();
 
-    wait_until("the status names the remedy", || user.drave("status").out.contains(RESOLVE));
-    user.drave(RESOLVE).ok();
+    let mut samples = Sample::all(section(PAGE, "A follower refuses to truncate")).into_iter();
+    user.await_sample(samples.next().unwrap().ignoring(&["unhealthy: 2 problems"]));
+    let election = samples.next().unwrap().ignoring(&["node1:9092 (context prod, the current one)"]);
+    election.check(&user.types(&election.command));
     cluster.until_whole();
     wait_until("both records are served", || {
         user.drave("consume orders --from start --exit").out == "first\nsecond\n"

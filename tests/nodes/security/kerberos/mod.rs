@@ -7,12 +7,14 @@ mod migration;
 use super::logins::{set_key_store, shown_certificate};
 use crate::fixtures::settings::ACLS;
 use crate::fixtures::user::User;
-use crate::support::broker::this_build;
+use crate::support::broker::{Broker, this_build};
 use crate::support::certificates::Certificates;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::kdc::{Kdc, SERVICE};
 use crate::support::local_cluster::LocalCluster;
+use crate::support::port::Port;
 use crate::support::process::{Output, run, wait_until};
+use crate::support::sample::blocks;
 use std::net::TcpListener;
 use std::path::Path;
 
@@ -248,4 +250,32 @@ fn a_listener_reloads_its_jks_file_unless_it_is_damaged() {
     wait_until("the listener has the new certificate", || shown_certificate(&site.secure) != first);
     let alice = kdc.client("SASL_SSL", "alice") + &stores.properties;
     with_properties(&kdc, &User::of(&site.secure), &alice, "topic list").ok();
+}
+
+#[test]
+#[ignore = "slow, needs Kerberos"]
+fn the_settings_of_the_page_admit_a_user_with_a_ticket() {
+    let (kdc, certificates, port) = (Kdc::start(&["alice"]), Certificates::new(), Port::reserve());
+    let address = format!("localhost:{}", port.number());
+    let [listener, client] = blocks(include_str!("../../../../docs/operate/kerberos.md"), "properties")[..]
+    else {
+        panic!("the page has settings for a node and for a client")
+    };
+    let listener = listener
+        .replace("\\\n", "")
+        .replace("node1.example.com:9093", &address)
+        .replace("node1.example.com@EXAMPLE.COM", "localhost@DRAVE.TEST")
+        .replace("/etc/drave/node1.keytab", &kdc.keytab(SERVICE));
+    let stores =
+        certificates.settings(&certificates.create("node")).map(|(key, value)| format!("{key}={value}"));
+    let mut node = Broker::prepare(port, listener.lines().map(str::to_owned).chain(stores).collect());
+    node.set_variables(&kdc.variables());
+    node.begin();
+    node.await_log("ready on");
+
+    run(kdc.command("kinit").args(["-kt", &kdc.keytab("alice"), "alice"]), b"").ok();
+    let client =
+        format!("{client}ssl.truststore.type=PEM\nssl.truststore.location={}", certificates.authority());
+    with_properties(&kdc, &User::of(&address), &client, "topic list").ok();
+    node.await_log("User:alice");
 }
