@@ -1,8 +1,10 @@
 //! Creating, querying, turning off and dropping tables.
 
 use super::Warehouse;
+use crate::fixtures::http::get;
 use crate::fixtures::user::{User, follow};
 use crate::support::broker::Broker;
+use crate::support::port::Port;
 use crate::support::process::wait_until;
 use serde_json::json;
 
@@ -125,4 +127,35 @@ fn a_disposable_cluster_has_tables_without_any_setting() {
     let said = User::of("").run("drave", &["dev", "--", "sh", "-ec", script], "").ok();
     assert!(said.contains("/iceberg'") && said.contains(r#"drave.topics."t""#), "{said}");
     assert!(!said.contains("warning"), "{said}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn metrics_show_the_size_of_a_table_and_an_outage_of_its_store() {
+    let port = Port::reserve();
+    let house = Warehouse::start(1, &[("drave.http.listeners", &format!("127.0.0.1:{}", port.number()))]);
+    let until = |name: &str, is_expected: fn(u64) -> bool| {
+        let prefix = format!("drave_table_{name}{{topic=\"t\"}} ");
+        wait_until(&prefix, || {
+            let (_, page) = get(port.number(), "/metrics").unwrap_or_default();
+            page.lines().filter_map(|line| line.strip_prefix(&prefix)?.parse().ok()).any(is_expected)
+        });
+    };
+    house.sh("drave topic create t -c drave.table.commit.ms=1000; drave table create t --value schema; seq 3 | drave produce t");
+    until("rows", |rows| rows == 3);
+    until("undecoded_rows", |rows| rows == 3);
+    until("files", |files| files > 0);
+    until("bytes", |bytes| bytes > 0);
+    until("stopped", |is_stopped| is_stopped == 0);
+
+    let broken = house.break_store();
+    house.sh("seq 2 | drave produce t");
+    until("lag_offsets", |lag| lag == 2);
+    until("lag_seconds", |seconds| seconds > 0);
+    until("stopped", |is_stopped| is_stopped == 1);
+    drop(broken);
+    until("rows", |rows| rows == 5);
+    for name in ["lag_offsets", "lag_seconds", "stopped"] {
+        until(name, |value| value == 0);
+    }
 }

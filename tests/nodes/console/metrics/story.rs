@@ -116,6 +116,14 @@ const UNCHANGED: &[&str] = &[
     // Need a FIFO queue: see `queues::sqs::fifo`.
     "drave_queue_deduplication_ids",
     "drave_queue_dropped_duplicates_total",
+    // Need a table: see `tables::lifecycle`.
+    "drave_table_lag_offsets",
+    "drave_table_lag_seconds",
+    "drave_table_stopped",
+    "drave_table_rows",
+    "drave_table_undecoded_rows",
+    "drave_table_files",
+    "drave_table_bytes",
     // Need a schedule topic: see `schedules`.
     "drave_schedule_records_waiting",
     "drave_schedule_late_seconds",
