@@ -96,6 +96,8 @@ pub enum ProgramCommand {
     Login(commands::login::LoginArgs),
     /// Forgets the tokens of `drave login`
     Logout(commands::login::LoginArgs),
+    /// Prints your access token, for programs that use the schema registry or the catalog of tables
+    Token(commands::login::LoginArgs),
     /// Prints a completion script for a shell: bash, zsh, fish, elvish or powershell
     Completion {
         /// bash, zsh, fish, elvish or powershell
@@ -213,6 +215,7 @@ impl ProgramCommand {
                 ProgramCommand::Context(args) => args.run(),
                 ProgramCommand::Login(args) => args.log_in().await,
                 ProgramCommand::Logout(args) => args.log_out().await,
+                ProgramCommand::Token(args) => args.print_token().await,
                 ProgramCommand::Completion { .. }
                 | ProgramCommand::Manual { .. }
                 | ProgramCommand::Links { .. }

@@ -1,13 +1,15 @@
-//! `drave login` and `drave logout`
+//! `drave login`, `drave logout` and `drave token`
 
 use crate::operations::target::{ClusterArgs, ClusterTarget};
 use crate::terminal::error::CommandError;
-use crate::terminal::output::{tell, tell_lines, visible, warn};
+use crate::terminal::output::{stdout, tell, tell_lines, visible, warn};
 use clap::Args;
 use client::ClientError;
 use config::security::{PersonLogin, TokenSource};
-use std::io::{self, IsTerminal};
-use transport::oauth::{DeviceLogin, ProviderEndpoints, ProviderError, TokenFile, TokenUnavailable};
+use std::io::{self, IsTerminal, Write};
+use transport::oauth::{
+    DeviceLogin, ProviderEndpoints, ProviderError, TokenFile, TokenUnavailable, access_token,
+};
 
 #[derive(Clone, Debug, Args)]
 pub struct LoginArgs {
@@ -48,6 +50,18 @@ impl LoginArgs {
             Err(error) => return Err(failure(login, error)),
         }
         Ok(tell(&format!("signed out of context {}", file.context()))?)
+    }
+
+    pub async fn print_token(self) -> Result<(), CommandError> {
+        let Some(login) = &self.cluster.target().await?.config.security.token else {
+            let why = "this command needs settings with sasl.mechanism=OAUTHBEARER: see drave context add";
+            return Err(CommandError::Usage(why.into()));
+        };
+        let token = access_token(login).await.map_err(|error| match &login.source {
+            TokenSource::Person(person) => failure(person, error),
+            _ => CommandError::Refused(error.to_string()),
+        })?;
+        Ok(writeln!(stdout(), "{}", visible(&token))?)
     }
 }
 

@@ -75,6 +75,7 @@ const EXAMPLES: &[&str] = &[
     "drave context remove qa",
     "drave login --context qa",
     "drave logout --context qa",
+    "drave token --context qa",
     "drave manual /usr/local/share/man/man1",
     "drave links /usr/local/bin",
 ];

@@ -22,5 +22,5 @@ pub use code_login::CodeLogin;
 pub use device_login::DeviceLogin;
 pub use provider::{IssuedTokens, ProviderEndpoints, ProviderError, RENEWAL_POINT};
 pub(crate) use token_client::TokenClient;
-pub use token_client::TokenUnavailable;
+pub use token_client::{TokenUnavailable, access_token};
 pub use token_file::{TokenFile, finish_rotation, finish_rotation_blocking};

@@ -39,6 +39,11 @@ pub enum TokenUnavailable {
     Ended { context: String, why: String },
 }
 
+/// The token that a login would present now.
+pub async fn access_token(login: &TokenLogin) -> Result<String, TokenUnavailable> {
+    TokenClient::shared(login).token().await
+}
+
 pub(crate) struct TokenClient {
     pub login: TokenLogin,
     state: Mutex<RenewalState>,
