@@ -8,10 +8,12 @@ use crate::fixtures::user::{User, shell};
 use crate::support::broker::Broker;
 use crate::support::cluster::{BOTH, Cluster};
 use crate::support::kafka::LocalKafka;
-use crate::support::process::{Running, wait_until};
+use crate::support::process::{Running, run, wait_until};
+use crate::support::python::python;
 use crate::support::sample::blocks;
 use serde_json::json;
 use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 const PAGE: &str = include_str!("../../../docs/operate/single-sign-on.md");
 
@@ -129,6 +131,8 @@ fn a_person_keeps_access_as_long_as_the_provider_agrees() {
     company.provider.set("/lifetime", json!(6));
     let ann = company.person("ann");
     ann.drave("topic create shop.orders").ok();
+    let printed = ann.drave("token").ok();
+    assert!(company.provider.issued("ann").iter().any(|tokens| tokens[0] == printed.trim_end()), "{printed}");
     let tokens = ann.home.path().join(".config/drave/contexts/prod.tokens");
     assert_eq!(tokens.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     wait_until("parallel commands have shared two renewals", || {
@@ -159,10 +163,31 @@ fn a_person_keeps_access_as_long_as_the_provider_agrees() {
 
 #[test]
 #[ignore = "slow, needs Python clients"]
+fn confluent_kafka_produces_with_the_client_credentials_of_the_page() {
+    const PROGRAM: &str = "import sys, confluent_kafka
+producer = confluent_kafka.Producer(dict(line.strip().split('=', 1) for line in sys.stdin))
+producer.produce('shop.orders', 'paid')
+producer.flush(120)";
+    let company = Company::start(1);
+    company.admin.drave("topic create shop.orders").ok();
+    let of_page = blocks(PAGE, "properties")[2]
+        .replace("https://login.example.com", &company.provider.issuer)
+        .replace("SASL_SSL", "SASL_PLAINTEXT")
+        .replace("billing", "ann")
+        .replace("SECRET", "secret");
+    let authority = company.provider.certificates.authority();
+    let settings = format!("{of_page}https.ca.location={authority}\nbootstrap.servers={}", company.servers);
+    run(Command::new(python()).args(["-c", PROGRAM]), settings.as_bytes()).ok();
+    assert_eq!(company.admin.drave("consume shop.orders --from start --exit").ok(), "paid\n");
+}
+
+#[test]
+#[ignore = "slow, needs Python clients"]
 fn each_failed_login_says_what_to_change() {
     let mut company = Company::start(1);
     let (ann, service) = (company.newcomer(), company.service("bob"));
     ann.refused("topic list", "run drave login --context prod");
+    ann.refused("token", "run drave login --context prod");
     ann.refused("login", "needs a terminal");
     assert!(company.provider.sign_in(&ann, "user=ann&deny=yes").failed().contains("access_denied"));
     let wrong = company.provider.service("bob").replace("secret=secret", "secret=old");

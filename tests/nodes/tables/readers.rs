@@ -4,8 +4,9 @@ use super::{STORE_URL, Warehouse};
 use crate::support::broker::this_build;
 use crate::support::cluster::{DEFAULT_LAG, SHORT_SESSION};
 use crate::support::process::{Running, run_long, wait_until};
-use crate::support::python::client_command;
+use crate::support::python::{client_command, python};
 use crate::support::s3::S3Server;
+use crate::support::sample::blocks;
 use std::process::Command;
 
 impl Warehouse {
@@ -34,6 +35,26 @@ fn read_all_formats(house: &Warehouse, server: Option<&S3Server>) {
 #[ignore = "needs table readers"]
 fn three_readers_find_the_values_of_all_formats_in_a_directory() {
     read_all_formats(&Warehouse::start(1, &[]), None);
+}
+
+#[test]
+#[ignore = "slow, needs table readers"]
+fn the_program_and_the_query_of_the_page_read_their_tables() {
+    const QUERY: &str = "import sys, table_readers
+print(table_readers.duck().execute(sys.stdin.read()).to_arrow_table()['value'].to_pylist())";
+    let (page, house) = (include_str!("../../../docs/use/tables.md"), Warehouse::start(1, &[]));
+    house.sh("drave topic create visits; echo cart | drave produce visits; drave table create visits");
+    house.sh("drave topic create profiles -c cleanup.policy=compact; drave table create profiles");
+    house.sh("printf 'ann:old\\nann:new\\n' | drave produce profiles --separator :");
+    let python = || {
+        let mut command = Command::new(python());
+        command.env("SCHEMA_REGISTRY_URL", format!("http://127.0.0.1:{}", house.catalogs[0].number()));
+        command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/clients")).arg("-B");
+        command
+    };
+    assert!(run_long(&mut python(), blocks(page, "python")[0].as_bytes()).ok().contains("cart"));
+    let statements = house.sh("drave table sql profiles") + blocks(page, "sql")[0];
+    assert_eq!(run_long(python().args(["-c", QUERY]), statements.as_bytes()).ok(), "['new']\n");
 }
 
 #[test]
