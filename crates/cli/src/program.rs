@@ -95,9 +95,7 @@ pub enum ProgramCommand {
     /// Signs you in to a context through its identity provider
     Login(commands::login::LoginArgs),
     /// Forgets the tokens of `drave login`
-    Logout(commands::login::LoginArgs),
-    /// Prints your access token, for programs that use the schema registry or the catalog of tables
-    Token(commands::login::LoginArgs),
+    Logout(commands::login::LogoutArgs),
     /// Prints a completion script for a shell: bash, zsh, fish, elvish or powershell
     Completion {
         /// bash, zsh, fish, elvish or powershell
@@ -215,7 +213,6 @@ impl ProgramCommand {
                 ProgramCommand::Context(args) => args.run(),
                 ProgramCommand::Login(args) => args.log_in().await,
                 ProgramCommand::Logout(args) => args.log_out().await,
-                ProgramCommand::Token(args) => args.print_token().await,
                 ProgramCommand::Completion { .. }
                 | ProgramCommand::Manual { .. }
                 | ProgramCommand::Links { .. }

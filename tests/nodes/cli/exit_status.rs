@@ -140,7 +140,6 @@ const REMOTE: &[(&str, i32)] = &[
 const LOCAL: &[(&str, i32)] = &[
     ("drave login", 2),
     ("drave logout", 2),
-    ("drave token", 2),
     ("drave context add test @", 0),
     ("drave context use test", 0),
     ("drave context list", 0),

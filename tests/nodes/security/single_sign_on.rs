@@ -131,7 +131,7 @@ fn a_person_keeps_access_as_long_as_the_provider_agrees() {
     company.provider.set("/lifetime", json!(6));
     let ann = company.person("ann");
     ann.drave("topic create shop.orders").ok();
-    let printed = ann.drave("token").ok();
+    let printed = ann.drave("login --print-token").ok();
     assert!(company.provider.issued("ann").iter().any(|tokens| tokens[0] == printed.trim_end()), "{printed}");
     let tokens = ann.home.path().join(".config/drave/contexts/prod.tokens");
     assert_eq!(tokens.metadata().unwrap().permissions().mode() & 0o777, 0o600);
@@ -187,7 +187,7 @@ fn each_failed_login_says_what_to_change() {
     let mut company = Company::start(1);
     let (ann, service) = (company.newcomer(), company.service("bob"));
     ann.refused("topic list", "run drave login --context prod");
-    ann.refused("token", "run drave login --context prod");
+    ann.refused("login --print-token", "run drave login --context prod");
     ann.refused("login", "needs a terminal");
     assert!(company.provider.sign_in(&ann, "user=ann&deny=yes").failed().contains("access_denied"));
     let wrong = company.provider.service("bob").replace("secret=secret", "secret=old");

@@ -1,4 +1,4 @@
-//! `drave login`, `drave logout` and `drave token`
+//! `drave login` and `drave logout`
 
 use crate::operations::target::{ClusterArgs, ClusterTarget};
 use crate::terminal::error::CommandError;
@@ -13,12 +13,24 @@ use transport::oauth::{
 
 #[derive(Clone, Debug, Args)]
 pub struct LoginArgs {
+    /// Print your current access token instead, for programs that use the schema registry or the catalog of tables
+    #[arg(long)]
+    print_token: bool,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct LogoutArgs {
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 impl LoginArgs {
     pub async fn log_in(self) -> Result<(), CommandError> {
+        if self.print_token {
+            return print_token(self.cluster.target().await?).await;
+        }
         let login = person(self.cluster.target().await?)?;
         let failed = |error: TokenUnavailable| failure(login, error);
         let file = TokenFile::of(login).map_err(failed)?;
@@ -36,7 +48,9 @@ impl LoginArgs {
         };
         Ok(tell(&format!("signed in to context {}{user}", file.context()))?)
     }
+}
 
+impl LogoutArgs {
     pub async fn log_out(self) -> Result<(), CommandError> {
         let login = person(self.cluster.target().await?)?;
         let file = TokenFile::of(login).map_err(|error| failure(login, error))?;
@@ -51,18 +65,18 @@ impl LoginArgs {
         }
         Ok(tell(&format!("signed out of context {}", file.context()))?)
     }
+}
 
-    pub async fn print_token(self) -> Result<(), CommandError> {
-        let Some(login) = &self.cluster.target().await?.config.security.token else {
-            let why = "this command needs settings with sasl.mechanism=OAUTHBEARER: see drave context add";
-            return Err(CommandError::Usage(why.into()));
-        };
-        let token = access_token(login).await.map_err(|error| match &login.source {
-            TokenSource::Person(person) => failure(person, error),
-            _ => CommandError::Refused(error.to_string()),
-        })?;
-        Ok(writeln!(stdout(), "{}", visible(&token))?)
-    }
+async fn print_token(target: &ClusterTarget) -> Result<(), CommandError> {
+    let Some(login) = &target.config.security.token else {
+        let why = "--print-token needs settings with sasl.mechanism=OAUTHBEARER: see drave context add";
+        return Err(CommandError::Usage(why.into()));
+    };
+    let token = access_token(login).await.map_err(|error| match &login.source {
+        TokenSource::Person(person) => failure(person, error),
+        _ => CommandError::Refused(error.to_string()),
+    })?;
+    Ok(writeln!(stdout(), "{}", visible(&token))?)
 }
 
 async fn sign_in(login: &PersonLogin, file: &TokenFile<'_>) -> Result<(), TokenUnavailable> {

@@ -209,7 +209,7 @@ fn statements(listing: &TableListing, table: &TableReport) -> Vec<String> {
     let mut options = format!("TYPE iceberg, ENDPOINT {}, AUTHORIZATION_TYPE 'none'", quoted(catalog));
     if listing.needs_login {
         lines.push(
-            "/* With single sign-on, the header is 'Bearer TOKEN', with the output of `drave token`. */"
+            "/* With single sign-on, the header is 'Bearer TOKEN'. Get it with `drave login --print-token`. */"
                 .into(),
         );
         options += ", EXTRA_HTTP_HEADERS MAP {'Authorization': 'Basic ' || to_base64('USER:PASSWORD'::BLOB)}";

@@ -74,8 +74,8 @@ const EXAMPLES: &[&str] = &[
     "drave context use qa",
     "drave context remove qa",
     "drave login --context qa",
+    "drave login --print-token",
     "drave logout --context qa",
-    "drave token --context qa",
     "drave manual /usr/local/share/man/man1",
     "drave links /usr/local/bin",
 ];

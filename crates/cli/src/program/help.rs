@@ -7,7 +7,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("WORK WITH RECORDS", &["topic", "produce", "consume", "group", "queue", "schema", "table"]),
     ("FIND PROBLEMS", &["status", "ready", "disk", "client", "check", "debug"]),
     ("OPERATE A CLUSTER", &["config", "node", "partition", "balancer", "feature"]),
-    ("CONTROL ACCESS", &["login", "logout", "token", "user", "acl", "quota"]),
+    ("CONTROL ACCESS", &["login", "logout", "user", "acl", "quota"]),
     ("BACK UP AND MIGRATE", &["backup", "mirror", "import"]),
     ("SET UP THIS PROGRAM", &["context", "completion", "manual", "links"]),
 ];
