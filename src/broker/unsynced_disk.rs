@@ -1,10 +1,12 @@
-//! The disk of a node of `drave dev`, which skips every sync. They take half the time of a start, and protect only
-//! against a failure of the machine, which such a cluster does not survive. A killed process loses nothing.
+//! The disk of a node of `drave dev`, which skips every sync, and leaves write-back to the kernel. Syncs take half the
+//! time of a start, and protect only against a failure of the machine, which such a cluster does not survive. A killed
+//! process loses nothing.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
-use storage::disk::{Disk, File, Open};
+use storage::disk::{Disk, File, Open, WriteBackStep};
 use storage::forward_calls;
 
 #[derive(Debug)]
@@ -33,10 +35,14 @@ impl Disk for UnsyncedDisk {
 
 #[deny(clippy::missing_trait_methods)]
 impl File for UnsyncedFile {
-    forward_calls!(|file| file.0 => read_at, read_exact_at, write_at, len, is_empty, set_len, set_modified, write_back,
-        map, fd, set_unsendable, is_cached, load, memory, holds_read_buffer);
+    forward_calls!(|file| file.0 => read_at, read_exact_at, write_at, len, is_empty, set_len, set_modified, map,
+        write_back_early, fd, set_unsendable, is_cached, load, memory, holds_read_buffer);
 
     fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write_back(&self, _: Range<u64>, _: WriteBackStep) -> io::Result<()> {
         Ok(())
     }
 }

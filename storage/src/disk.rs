@@ -154,6 +154,10 @@ pub trait File: Send + Sync + Debug {
         Ok(())
     }
 
+    /// Keeps the `len` bytes that were written at `at` from forming a backlog. Only a disk with [`WriteBack`] has one,
+    /// and leaves any error to the next [`File::sync`].
+    fn write_back_early(&self, _at: u64, _len: u64) {}
+
     /// Marks the file as unsupported by sendfile.
     fn set_unsendable(&self) {}
 

@@ -39,6 +39,8 @@ const DISK_DIVISOR: u64 = 50;
 const RECORD_DIVISOR: u64 = 32;
 /// A file grows by this part of its size, with zeros. A write into them changes no metadata, so its sync is cheap.
 const GROWTH_DIVISOR: u64 = 128;
+/// The part of the current file that may fill before the release of the left one has made any progress.
+const RELEASE_HEAD_START: f64 = 1.0 / 16.0;
 /// Longer writes would make the kernel cache the file in larger units, which each small record then has to dirty.
 static ZEROS: [u8; 4 * BLOCK as usize] = [0; 4 * BLOCK as usize];
 
@@ -127,6 +129,12 @@ impl Journal {
             current.stage = FileStage::Left { is_reused: false };
         }
         Ok(())
+    }
+
+    /// Whether the release of the left file, of which this part is done, will end long before the current file is full.
+    pub fn has_time_to_release(&mut self, done: f64) -> bool {
+        let allowed = self.file_bytes as f64 * (RELEASE_HEAD_START + done / 2.0);
+        self.current().is_some_and(|current| current.end as f64 <= allowed)
     }
 
     /// All entries of the file that was left must be synced in place.

@@ -81,7 +81,7 @@ impl File for ProcessFile {
         write_back, map);
     forward_calls!(|file| file.for_write()? => write_at, set_len);
     forward_calls!(|file| file.liveness.guard(&file.file).ok()? => load);
-    forward_calls!(|file| file.file => fd, set_unsendable, is_cached, memory, holds_read_buffer);
+    forward_calls!(|file| file.file => write_back_early, fd, set_unsendable, is_cached, memory, holds_read_buffer);
 }
 
 /// Latency of blocking disk calls.

@@ -64,6 +64,7 @@ macro_rules! forward_calls {
             @ write_back(bytes: std::ops::Range<u64>, step: $crate::disk::WriteBackStep) -> io::Result<()>, $($to)+
         );
     };
+    (write_back_early, $($to:tt)+) => { $crate::forward_calls!(@ write_back_early(at: u64, len: u64), $($to)+); };
     (map, $($to:tt)+) => {
         $crate::forward_calls!(@ map(len: usize) -> io::Result<Box<dyn AsRef<[u8]> + Send + Sync>>, $($to)+);
     };

@@ -342,4 +342,8 @@ impl File for ReservingFile {
     fn sync(&self) -> io::Result<()> {
         self.paced.sync()
     }
+
+    fn write_back_early(&self, at: u64, len: u64) {
+        self.paced.write_back_early(at, len);
+    }
 }

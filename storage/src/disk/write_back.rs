@@ -8,6 +8,8 @@
 //!     ▲                                    │ time of a round
 //!     └── turns (`fair_queue`) ◄── room ◄──┘ (`pace`)
 //! ```
+//! Under a light load, chunks that a journal has go to the device at once (`PacedFile::write_back_early`).
+//!
 //! This provides no durability. Nothing here reads a clock: a task of the broker runs the rounds and times them.
 
 mod fair_queue;
@@ -37,7 +39,7 @@ pub struct WriteBack {
     /// The unit of all sizes, in bytes.
     chunk: u64,
     backlog: AtomicU64,
-    /// All bytes that have gone from the backlog to the device.
+    /// All bytes that have been sent from the backlog to the device.
     drained: AtomicU64,
     /// Files with a backlog, in the order of their next rounds.
     files: Mutex<VecDeque<Weak<PacedFile>>>,
@@ -118,7 +120,7 @@ impl WriteBack {
         self.backlog.load(Relaxed)
     }
 
-    /// All bytes that have gone from the backlog to the device.
+    /// All bytes that have been sent from the backlog to the device.
     pub fn drained(&self) -> u64 {
         self.drained.load(Relaxed)
     }

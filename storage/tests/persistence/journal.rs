@@ -94,6 +94,18 @@ fn golden_file(seed: [u8; 4]) -> Vec<u8> {
 }
 
 #[test]
+fn a_release_has_time_while_it_advances_twice_as_fast_as_the_current_file_fills() {
+    let mut journal = Journal::new(Arc::new(disk(0)), DIR.into(), 64 * BLOCK as u64);
+    assert!(!journal.has_time_to_release(0.0), "no file takes commits");
+    write_all(&mut journal, 0..64);
+    assert!(journal.has_left_file() && journal.has_time_to_release(0.0));
+    (0..16).for_each(|number| assert!(write(&mut journal, number).unwrap()));
+    assert_eq!([0.0, 0.25, 0.5].map(|done| journal.has_time_to_release(done)), [false, false, true]);
+    (0..24).for_each(|number| assert!(write(&mut journal, number).unwrap()));
+    assert!(!journal.has_time_to_release(0.99));
+}
+
+#[test]
 fn the_bytes_of_a_journal_do_not_change() {
     let disk = disk(0);
     assert!(small_journal(&disk).write(&mut record_of(b"abc")).unwrap());

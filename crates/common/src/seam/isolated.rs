@@ -204,7 +204,7 @@ impl Isolated<Arc<dyn File>> {
 
 #[deny(clippy::missing_trait_methods)]
 impl File for Isolated<Arc<dyn File>> {
-    forward_calls!(|file| file.file() => set_unsendable, memory, holds_read_buffer);
+    forward_calls!(|file| file.file() => write_back_early, set_unsendable, memory, holds_read_buffer);
 
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)

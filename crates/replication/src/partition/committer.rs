@@ -25,6 +25,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::sync::{Arc, Weak};
 use storage::dirs::DirHandle;
+use storage::disk::FileSlice;
 use storage::journal::{Journal, JournalRecord};
 use storage::log::LogCommit;
 use storage::sync::Mutex;
@@ -178,7 +179,8 @@ impl Committer {
             }
         }
         let bytes = |commit: &JournalCommit| commit.commit.entry.bytes.len;
-        if commits.iter().map(bytes).sum::<usize>() > BUSY_BYTES {
+        let is_busy = commits.iter().map(bytes).sum::<usize>() > BUSY_BYTES;
+        if is_busy {
             for large in commits.extract_if(.., |commit| bytes(commit) >= IN_PLACE_BYTES) {
                 self.commit_in_place(large.queued);
             }
@@ -192,6 +194,15 @@ impl Committer {
             let mut wake_ups = WakeUps::default();
             for JournalCommit { replica, commit, .. } in &written {
                 wake_ups.merge(replica.end_commit(commit));
+            }
+            drop(wake_ups);
+            // A backlog goes to the device at full speed, and commits wait behind it. A busy disk needs one: its
+            // rounds measure the bandwidth and ration it.
+            if !is_busy {
+                for JournalCommit { commit, .. } in &written {
+                    let FileSlice { file, at, len } = &commit.entry.bytes;
+                    file.write_back_early(*at, *len as u64);
+                }
             }
         }
     }
@@ -229,7 +240,7 @@ impl Committer {
         }
         drop(writer);
         if has_switched {
-            self.start(Committer::release_left_file);
+            self.start(Committer::release_beside_commits);
         }
         (added, refused)
     }
@@ -269,7 +280,17 @@ impl Committer {
 
     /// Syncs the logs of the journal file that was left, if there is one. Log maintenance repeats it after a failure.
     /// Blocks.
-    pub(super) fn release_left_file(self: &Arc<Self>) {
+    pub(super) fn release_left_file(&self) {
+        self.release(|_| false);
+    }
+
+    /// Commits would wait behind many syncs at once, so the logs take turns while the current file fills slowly.
+    fn release_beside_commits(self: &Arc<Self>) {
+        self.release(|synced_part| self.journal.lock().journal.has_time_to_release(synced_part));
+    }
+
+    /// Syncs one log at a time while `has_time` holds for the part of them that is synced, and then all others at once.
+    fn release(&self, has_time: impl Fn(f64) -> bool) {
         let mut writer = self.journal.lock();
         if writer.is_releasing || !writer.journal.has_left_file() {
             return;
@@ -277,8 +298,12 @@ impl Committer {
         writer.is_releasing = true;
         let logs = Vec::from_iter(std::mem::take(&mut writer.left));
         drop(writer);
-        let synced =
-            parallel::map(&logs, RELEASING_THREADS, |(id, (replica, end))| self.sync_to(*id, replica, *end));
+        let sync = |(id, (replica, end)): &(_, (_, _))| self.sync_to(*id, replica, *end);
+        let mut synced = vec![];
+        while synced.len() < logs.len() && has_time(synced.len() as f64 / logs.len() as f64) {
+            synced.push(sync(&logs[synced.len()]));
+        }
+        synced.extend(parallel::map(&logs[synced.len()..], RELEASING_THREADS, sync));
         let mut writer = self.journal.lock();
         writer.is_releasing = false;
         writer
@@ -308,7 +333,7 @@ impl Committer {
     }
 
     /// Syncs the logs in the journal, and deletes its present files. Returns false if it must be repeated. Blocks.
-    pub(super) fn expire_journal(self: &Arc<Self>) -> bool {
+    pub(super) fn expire_journal(&self) -> bool {
         let mut writer = self.journal.lock();
         let has_expired =
             !writer.journal.has_left_file() && self.dir.run(|_| writer.journal.expire()).is_ok();

@@ -64,6 +64,17 @@ impl PacedFile {
         }
     }
 
+    /// Begins the write-back of the chunks that a write has completed, and of as many earlier ones. They count as
+    /// drained at once. During a round they stay in the backlog, because the caller must not wait for it.
+    pub fn write_back_early(&self, at: u64, len: u64) {
+        let completed = self.chunk_start(at + len) - self.chunk_start(at);
+        if completed > 0
+            && let Some(_device) = self.disk().device.try_lock()
+        {
+            self.cleaned_below(self.begin_write_back(2 * completed).end);
+        }
+    }
+
     pub fn truncated(&self, len: u64) {
         let mut dirty = self.dirty.lock();
         let end = dirty.bytes.end.min(self.chunk_start(len));

@@ -124,7 +124,8 @@ impl Written {
 
 #[deny(clippy::missing_trait_methods)]
 impl File for OverlayFile {
-    forward_calls!(|file| file.file => set_len, sync, write_back, set_unsendable, is_cached, holds_read_buffer);
+    forward_calls!(|file| file.file => set_len, sync, write_back, write_back_early, set_unsendable, is_cached,
+        holds_read_buffer);
 
     fn read_at(&self, buf: &mut [u8], at: u64) -> io::Result<usize> {
         let part_below = |end: u64| end.saturating_sub(at).min(buf.len() as u64) as usize;

@@ -2,7 +2,7 @@
 
 use super::*;
 use storage::dirs::BOOT_FILE;
-use storage::disk::Open;
+use storage::disk::{Open, WRITE_BACK_CHUNK};
 use storage::journal::{has_journal, kept_journal_files};
 
 const TOPICS: [Uuid; 3] = [TOPIC, OTHER, Uuid::from_u128(99)];
@@ -209,6 +209,47 @@ fn a_failed_write_takes_the_directory_offline_and_keeps_the_journal() {
         disk.crash();
         assert_eq!(ends(&restarted(&disk), TOPIC), (2, 2), "{op:?}");
     }
+}
+
+#[test]
+fn journaled_records_leave_no_backlog_for_later_commits_to_wait_behind() {
+    let life = with_journal_of(&Arc::new(FaultDisk::new(1)), 64 << 20);
+    let value = "x".repeat(WRITE_BACK_CHUNK as usize / 4);
+    for _ in 0..20 {
+        append(&life.replica(TOPIC), &value).unwrap();
+        assert_eq!(life.dirs.all()[0].space().write_back().backlog(), 0);
+    }
+    assert_eq!(ends(&life, TOPIC), (1, 21), "no sync in place has done that");
+}
+
+#[test]
+fn journaled_records_of_a_busy_directory_are_left_to_pacing() {
+    let life = with_journal_of(&Arc::new(FaultDisk::new(1)), 64 << 20);
+    append(&life.replica(TOPIC), &"x".repeat(WRITE_BACK_CHUNK as usize - 1000)).unwrap();
+    life.pace(CommitPace::Held);
+    append(&life.replica(TOPIC), &"x".repeat(2000)).unwrap();
+    append(&life.replica(OTHER), &"x".repeat(300_000)).unwrap();
+    life.commit();
+    assert_eq!(ends(&life, TOPIC), (1, 3));
+    assert_eq!(life.dirs.all()[0].space().write_back().backlog(), WRITE_BACK_CHUNK);
+}
+
+#[test]
+fn the_journal_keeps_the_records_of_a_failed_write_back() {
+    let disk = Arc::new(FaultDisk::new(1));
+    let life = with_journal_of(&disk, 64 << 20);
+    let value = "x".repeat(WRITE_BACK_CHUNK as usize / 4);
+    disk.inject(fault(Op::WriteBack, SEGMENT, Errno::IO));
+    (0..4).for_each(|_| _ = append(&life.replica(TOPIC), &value).unwrap());
+    let written = read_all(&life.replica(TOPIC));
+    disk.heal();
+    maintenance_of(&life).round(NOW.plus(Duration::from_hours(1)));
+    close(&life);
+    assert!(!life.dirs.all()[0].is_online() && is_journal_on(&disk));
+    drop(life);
+    disk.crash();
+    let life = restarted(&disk);
+    assert_eq!((ends(&life, TOPIC), read_all(&life.replica(TOPIC))), ((5, 5), written));
 }
 
 #[test]

@@ -58,6 +58,23 @@ fn only_a_large_sync_is_written_in_rounds_first() {
 }
 
 #[test]
+fn early_write_back_catches_up_and_never_waits_for_a_round() {
+    let (disk, (sender, calls)) = (paced_disk(), channel());
+    let file = paced_file(&disk, move |call| sender.send(call).map_err(io::Error::other));
+    let append = |at, len| {
+        file.written(at, len);
+        file.write_back_early(at, len);
+        (Vec::from_iter(calls.try_iter().flatten()), disk.backlog())
+    };
+    assert_eq!(append(0, CHUNK - 1), (vec![], 0));
+    let round = disk.device.lock();
+    assert_eq!(append(CHUNK - 1, CHUNK + 1), (vec![], 2 * CHUNK));
+    drop(round);
+    assert_eq!(append(2 * CHUNK, CHUNK), (vec![(0..2 * CHUNK, WriteBackStep::Begin)], CHUNK));
+    assert_eq!(append(3 * CHUNK, CHUNK), (vec![(2 * CHUNK..4 * CHUNK, WriteBackStep::Begin)], 0));
+}
+
+#[test]
 fn a_growing_backlog_wakes_the_scheduler() {
     let (disk, (sender, wakes)) = (paced_disk(), channel());
     let waker = Arc::new(super::model::Turn(0, sender)).into();
