@@ -206,6 +206,8 @@ fn each_failed_login_says_what_to_change() {
         assert!(output.status.code() == Some(status) && output.err.contains(why), "{output}");
         company.provider.set("/groups/bob", json!([]));
     }
+    let output = service.drave("login --print-token");
+    assert!(output.status.code() == Some(4) && output.err.contains("status 503"), "{output}");
 }
 
 #[test]

@@ -32,7 +32,7 @@ impl LoginArgs {
             return print_token(self.cluster.target().await?).await;
         }
         let login = person(self.cluster.target().await?)?;
-        let failed = |error: TokenUnavailable| failure(login, error);
+        let failed = |error: TokenUnavailable| failure(&login.issuer, error);
         let file = TokenFile::of(login).map_err(failed)?;
         if !io::stderr().is_terminal() {
             let why =
@@ -53,7 +53,7 @@ impl LoginArgs {
 impl LogoutArgs {
     pub async fn log_out(self) -> Result<(), CommandError> {
         let login = person(self.cluster.target().await?)?;
-        let file = TokenFile::of(login).map_err(|error| failure(login, error))?;
+        let file = TokenFile::of(login).map_err(|error| failure(&login.issuer, error))?;
         match file.forget().await {
             Ok(false) => return Ok(tell(&format!("you were not signed in to context {}", file.context()))?),
             Ok(true) => {}
@@ -61,7 +61,7 @@ impl LogoutArgs {
                 "warning: the tokens are deleted, but not revoked: {}",
                 visible(&why.to_string())
             )),
-            Err(error) => return Err(failure(login, error)),
+            Err(error) => return Err(failure(&login.issuer, error)),
         }
         Ok(tell(&format!("signed out of context {}", file.context()))?)
     }
@@ -73,8 +73,9 @@ async fn print_token(target: &ClusterTarget) -> Result<(), CommandError> {
         return Err(CommandError::Usage(why.into()));
     };
     let token = access_token(login).await.map_err(|error| match &login.source {
-        TokenSource::Person(person) => failure(person, error),
-        _ => CommandError::Refused(error.to_string()),
+        TokenSource::Person(person) => failure(&person.issuer, error),
+        TokenSource::ClientCredentials { endpoint, .. } => failure(endpoint, error),
+        TokenSource::File(_) => CommandError::Refused(error.to_string()),
     })?;
     Ok(writeln!(stdout(), "{}", visible(&token))?)
 }
@@ -107,13 +108,13 @@ fn person(target: &ClusterTarget) -> Result<&PersonLogin, CommandError> {
     }
 }
 
-fn failure(login: &PersonLogin, error: TokenUnavailable) -> CommandError {
+fn failure(provider: &str, error: TokenUnavailable) -> CommandError {
     match error {
         TokenUnavailable::Provider(ProviderError::Unavailable { at, why }) => {
             ClientError::Unreachable { address: format!("the identity provider at {at}"), why }.into()
         }
         TokenUnavailable::Provider(error) => {
-            ClientError::Login { address: login.issuer.clone(), why: error.to_string() }.into()
+            ClientError::Login { address: provider.into(), why: error.to_string() }.into()
         }
         error => CommandError::Refused(error.to_string()),
     }
