@@ -480,8 +480,8 @@ mod tests {
         );
     }
 
-    /// Starts a leader that refuses every join. Returns its address, and the addresses in the requests.
-    async fn refusing_leader() -> (String, mpsc::UnboundedReceiver<String>) {
+    /// Starts a leader that has one response to every join. Returns its address, and the addresses in the requests.
+    async fn leader_with(response: JoinQuorumResponse) -> (String, mpsc::UnboundedReceiver<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("2@{}", listener.local_addr().unwrap());
         let (sender, asked) = mpsc::unbounded_channel();
@@ -490,7 +490,7 @@ mod tests {
             loop {
                 let (id, body) = request(&mut stream).await;
                 sender.send(decode::<JoinQuorumRequest>(&body).unwrap().address).unwrap();
-                respond(&mut stream, id, &encode(&JoinQuorumResponse::IsElsewhere)).await;
+                respond(&mut stream, id, &encode(&response)).await;
             }
         });
         (address, asked)
@@ -503,7 +503,7 @@ mod tests {
         let (service, _events) = crate::golden::service().await;
         tokio::task::spawn_blocking(move || ended.recv());
         let mut task = MembershipTask::new(me(), vec![], service.quorum, service.metadata, service.client);
-        let (leader, mut asked) = refusing_leader().await;
+        let (leader, mut asked) = leader_with(JoinQuorumResponse::IsElsewhere).await;
         let status = status(Some(2), &[(1, "1@old:1"), (2, &leader)]);
         let step = Step::Join(leader.clone());
         for _ in 0..2 {
@@ -515,6 +515,22 @@ mod tests {
         assert_eq!(asked.try_recv().as_deref(), Ok("1@h:1"));
         task.perform(&step, &status).await;
         assert!(asked.is_empty(), "the alias stays for this term");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_accepted_join_is_news_again_only_after_the_leader_has_connected() {
+        let (_running, ended) = std::sync::mpsc::channel::<()>();
+        let (service, _events) = crate::golden::service().await;
+        tokio::task::spawn_blocking(move || ended.recv());
+        let mut task = MembershipTask::new(me(), vec![], service.quorum, service.metadata, service.client);
+        let (leader, _asked) = leader_with(JoinQuorumResponse::Yes).await;
+        let status = status(None, &[(1, "1@h:1")]);
+
+        task.join(&leader, &me()).await;
+        task.perform(&Step::FindLeader, &status).await;
+        assert!(task.is_accepted, "the next join would be logged too");
+        task.perform(&Step::Stay, &status).await;
+        assert!(!task.is_accepted, "the join after another outage would not be logged");
     }
 
     #[test]

@@ -123,3 +123,16 @@ impl TopicDependents {
         warnings
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_search_is_reported_without_blaming_a_node() {
+        assert_eq!(TopicDependents::default().warnings("orders", false), [] as [&str; 0]);
+        let incomplete = TopicDependents { is_incomplete: true, ..TopicDependents::default() };
+        let warning = "not all groups and schedules could be read, so further ones may depend on orders";
+        assert_eq!(incomplete.warnings("orders", true), [warning]);
+    }
+}
