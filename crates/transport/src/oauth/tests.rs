@@ -1,17 +1,18 @@
 use super::*;
-use common::seam::net;
 use config::Secret;
 use config::security::{OAuthClient, PersonLogin, TokenFileLocation, TokenLogin, TokenSource};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 use storage::sync::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpSocket;
 
 /// A provider that gives these responses in order. Returns its URL, and the requests that it has received.
 fn provider(responses: Vec<(u16, Value)>) -> (String, Arc<Mutex<Vec<String>>>) {
-    let listener = net::listen((Ipv4Addr::LOCALHOST, 0).into(), 8).unwrap();
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = socket.listen(8).unwrap();
     let (url, requests) =
         (format!("http://{}", listener.local_addr().unwrap()), Arc::new(Mutex::new(vec![])));
     let (own_url, received) = (url.clone(), requests.clone());
