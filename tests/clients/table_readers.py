@@ -12,6 +12,7 @@ import chdb
 import duckdb
 from pyiceberg.catalog.rest import RestCatalog
 
+PAGE = Path(__file__).resolve().parents[2] / "docs/use/tables.md"
 S3 = dict(pair.split("=", 1) for pair in os.environ.get("DRAVE_S3", "").split(",") if pair)
 
 
@@ -41,15 +42,22 @@ def duck():
     return database
 
 
+def attach_clickhouse(registry):
+    """The statements of the manual, which are for AWS."""
+    (sample,) = (block for block in PAGE.read_text().split("```") if "DataLakeCatalog" in block)
+    return (
+        sample.removeprefix("sql")
+        .replace("DATABASE drave", "DATABASE IF NOT EXISTS drave")
+        .replace("http://localhost:8081", registry)
+        .replace("'KEY', 'SECRET'", f"'{S3['access_key_id']}', '{S3['secret_access_key']}'")
+        .replace("SETTINGS ", f"SETTINGS storage_endpoint = '{S3['endpoint']}/records', ")
+    )
+
+
 def clickhouse(registry, topic, query):
     """`query` has `{}` for the table. ClickHouse uses a catalog only with a bucket."""
     if S3:
-        source = f"drave.`topics.{topic}`"
-        setup = f"""SET allow_experimental_database_iceberg = 1;
-            CREATE DATABASE IF NOT EXISTS drave
-            ENGINE = DataLakeCatalog('{registry}/iceberg/v1', '{S3["access_key_id"]}', '{S3["secret_access_key"]}')
-            SETTINGS catalog_type = 'rest', warehouse = 'drave', vended_credentials = false,
-                storage_endpoint = '{S3["endpoint"]}/records';"""
+        setup, source = attach_clickhouse(registry), f"drave.`topics.{topic}`"
     else:
         location = catalog(registry).load_table(f"topics.{topic}").location()
         setup, source = "", f"icebergLocal('{location.removeprefix('file://')}')"

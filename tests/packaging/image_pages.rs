@@ -87,3 +87,30 @@ fn the_image_with_the_kerberos_library_accepts_tickets() {
     .ok();
     container.wait_for("User:alice");
 }
+
+#[test]
+#[ignore = "slow, needs curl, Docker"]
+fn the_options_for_the_console_allow_a_password_from_the_host() {
+    const USERS: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required
+        username="al" password="a" user_al="a";"#;
+    images();
+    let page = include_str!("../../docs/operate/console-access.md");
+    let status_of_login = |words: usize| {
+        let port = Port::reserve();
+        let of_page = blocks(page, "sh")[1].replace(":9404:", &format!(":{}:", port.number()));
+        let users = format!("--env=KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG={USERS}");
+        let mut options = Vec::from_iter(of_page.split_whitespace().take(words));
+        options.extend(["--env=KAFKA_LISTENERS=SASL_PLAINTEXT://localhost:9092", &users]);
+        options.push("--env=KAFKA_SASL_ENABLED_MECHANISMS=PLAIN");
+        options.push("--env=KAFKA_SASL_MECHANISM_INTER_BROKER_PROTOCOL=PLAIN");
+        let container = Container::start(&options, &[]);
+        container.wait_for("ready on");
+        let origin = format!("http://localhost:{}", port.number());
+        let (header, url) = (format!("Origin: {origin}"), format!("{origin}/api/v1/session"));
+        let mut curl = Command::new("curl");
+        curl.args(["--silent", "--output", "/dev/null", "--write-out", "%{http_code}", "--header", &header]);
+        run(curl.args(["--json", r#"{"user":"al","password":"a"}"#, &url]), b"").ok()
+    };
+    assert_eq!(status_of_login(4), "200");
+    assert_eq!(status_of_login(2), "403", "the port alone is not enough");
+}
