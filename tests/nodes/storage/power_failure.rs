@@ -2,7 +2,7 @@
 
 use crate::support::broker::Broker;
 use crate::support::port::Port;
-use crate::support::process::{poll, wait_until};
+use crate::support::process::{poll, require, wait_until};
 use crate::support::small_disk::{FileSystem, SmallDisk};
 use crate::support::wire::{Wire, batch_of};
 use std::sync::Mutex;
@@ -34,6 +34,7 @@ fn copies_of_an_xfs_device_have_every_acknowledged_record() {
 }
 
 fn lose_power_under_load(kind: FileSystem) {
+    require(&["xfs_io"]);
     let folder = tempfile::tempdir().unwrap();
     let mut disk = match SmallDisk::format(folder.path().join("disk"), kind) {
         Ok(disk) => disk,
